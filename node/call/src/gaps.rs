@@ -19,6 +19,10 @@ const SLACK_MS: u64 = 250;
 /// The end of a gap is noticed at most this much later, by a probe or by gossip.
 const END_LAG_MS: u64 = 3_000;
 
+/// A recorded outage starts at most this much before a node stops answering calls: the interval of
+/// `InService`, plus the most by which that is dated back.
+const START_LEAD_MS: u64 = 4_000;
+
 /// A period in which a message to one of the cluster's addresses may have been lost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Gap {
@@ -76,7 +80,8 @@ impl Gaps {
         let mut earliest = hangup.arrived;
         // The copy that a gap has swallowed may itself have been that of a BYE in an earlier gap.
         for gap in self.periods(hangup, timeout_ms).into_iter().rev() {
-            let doubled_ms = gap.end.since(gap.start).saturating_add(timers.t1_ms().into());
+            let lasted_ms = gap.end.since(gap.start.max(hangup.answered_at));
+            let doubled_ms = lasted_ms.saturating_add(timers.t1_ms().into());
             let window_ms = match hangup.notice {
                 Notice::Datagram => doubled_ms.min(timers.t2_ms().into()),
                 Notice::Stream => doubled_ms.min(timeout_ms),
@@ -104,15 +109,15 @@ impl Gaps {
             None => hangup.arrived.min(gap.since.plus_ms(timeout_ms)),
         };
         // A call that was answered in the last moments of a gap shows that it was over already.
-        let was_over = |gap: &Gap| {
-            hangup.answered_at > gap.noticed_at
-                && end_of(gap).since(hangup.answered_at) <= END_LAG_MS
+        let was_over = |stopped_by: Millis, end: Millis| {
+            hangup.answered_at > stopped_by && end.since(hangup.answered_at) <= END_LAG_MS
         };
         let observed = self.observed.iter().filter(|gap| hangup.addresses.contains(&gap.address));
-        let observed = observed.filter(|gap| !was_over(gap));
+        let observed = observed.filter(|gap| !was_over(gap.noticed_at, end_of(gap)));
         let observed = observed.map(|gap| gap.since..end_of(gap));
         let recorded = self.recorded.iter().filter(|outage| {
             outage.covers(hangup.slot, hangup.addresses.iter().copied(), hangup.answered_at)
+                && !was_over(outage.since.plus_ms(START_LEAD_MS), outage.until)
         });
         let mut all: Vec<Range<Millis>> =
             observed.chain(recorded.map(|outage| outage.since..outage.until)).collect();

@@ -55,6 +55,7 @@ pub(crate) async fn load(
     raft: RaftHandle,
     switch: Switch,
     history: Arc<LoadHistory>,
+    clock: Clock,
 ) {
     loop {
         let calls = switch.active_calls() as u64;
@@ -70,6 +71,7 @@ pub(crate) async fn load(
             audio_tenants: switch.media.audio.tenants_over_share(),
             store_failing: switch.recordings.failure().is_some(),
             unacquired: switch.unacquired(),
+            uncommitted_since: switch.uncommitted_since(clock.now()),
         });
         tokio::time::sleep(LOAD_INTERVAL).await;
     }

@@ -106,7 +106,13 @@ pub fn start(
     }));
     runtime.spawn(Arc::clone(&control.purger).run());
     let load = Arc::clone(&control.load);
-    runtime.spawn(followers::load(Arc::clone(gossip), raft.clone(), switch.clone(), load));
+    runtime.spawn(followers::load(
+        Arc::clone(gossip),
+        raft.clone(),
+        switch.clone(),
+        load,
+        clock.clone(),
+    ));
     query_handlers::serve(runtime, &parts.forwarder, &control, parts.outbox.clone());
     let configuration = Arc::clone(&control.configuration);
     runtime.spawn(initial_config::run(runtime.clone(), replica.clone(), configuration));

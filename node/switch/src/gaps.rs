@@ -8,6 +8,7 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::ops::Range;
 use std::sync::Arc;
 
 use holdline_call::Gap;
@@ -15,10 +16,16 @@ use holdline_model::{Millis, NodeId};
 
 /// A holder that is silent for longer is in a gap. It exceeds the interval of the probes, and is below
 /// T1, after which the first copy of a lost BYE can arrive.
-const SILENCE_MS: u64 = 450;
+pub(crate) const SILENCE_MS: u64 = 450;
 
 /// The longest that a holder fails to serve while it responds to probes, before it loses its addresses.
 const IMPAIRED_MS: u64 = 3_500;
+
+/// How long a holder's report of uncommitted changes counts. It outlasts their timeout and the lease.
+const REPORT_MS: u64 = 3_000;
+
+/// The most by which such reports date a gap back, because an overloaded holder always has some.
+const MAX_UNCOMMITTED_MS: u64 = 10_000;
 
 /// How long an address may be unserved before and after a node learns that it has moved.
 const MOVE_MS: u64 = 100;
@@ -37,6 +44,8 @@ pub(crate) struct Sighting {
     pub(crate) heard_at: Option<Millis>,
     /// How much of the time since then this node was stalled, and could not hear the holder.
     pub(crate) stalled_ms: u64,
+    /// See [`crate::Switch::uncommitted_since`], as the holder reports it.
+    pub(crate) uncommitted_since: Option<Millis>,
 }
 
 /// The gaps at each address.
@@ -50,6 +59,9 @@ struct Service {
     holder: NodeId,
     /// The last time at which the address is known to have been served.
     served_at: Millis,
+    /// From the holder's oldest uncommitted change to its last report of one. A BYE that it has received
+    /// in that time is lost with it.
+    uncommitted: Option<Range<Millis>>,
     /// In order. Only the last can be open.
     gaps: Vec<Gap>,
 }
@@ -64,9 +76,10 @@ impl GapWatch {
         sighting: Sighting,
         was_impaired: impl FnOnce(NodeId) -> bool,
     ) {
-        let Sighting { holder, heard_at, stalled_ms } = sighting;
-        let first = Service { holder, served_at: now, gaps: Vec::new() };
+        let Sighting { holder, heard_at, stalled_ms, uncommitted_since } = sighting;
+        let first = Service { holder, served_at: now, uncommitted: None, gaps: Vec::new() };
         let service = self.addresses.entry(address).or_insert(first);
+        service.uncommitted.take_if(|reported| now.since(reported.end) > REPORT_MS);
         let former = std::mem::replace(&mut service.holder, holder);
         if former != holder {
             let is_unnoticed = !service.is_in_gap() && was_impaired(former);
@@ -76,6 +89,12 @@ impl GapWatch {
                 address,
                 service.served_at.min(Millis(now.0.saturating_sub(lead_ms))),
             );
+            service.uncommitted = None;
+        }
+        if let Some(since) = uncommitted_since {
+            let since = service.uncommitted.as_ref().map_or(since, |known| known.start.min(since));
+            service.uncommitted =
+                Some(since.max(Millis(now.0.saturating_sub(MAX_UNCOMMITTED_MS)))..now);
         }
         match heard_at.filter(|at| now.since(*at).saturating_sub(stalled_ms) <= SILENCE_MS) {
             Some(at) => {
@@ -106,6 +125,7 @@ impl Service {
         if self.is_in_gap() {
             return;
         }
+        let since = self.uncommitted.as_ref().map_or(since, |reported| reported.start.min(since));
         self.gaps.push(Gap { address, since, noticed_at: now, until: None });
         if self.gaps.len() > MAX_GAPS {
             let oldest = self.gaps.remove(0);
@@ -125,8 +145,12 @@ mod tests {
     fn gaps(is_impaired: bool, seen: &[(u64, u64, Option<u64>, u64)]) -> Vec<(u64, Option<u64>)> {
         let mut watch = GapWatch::default();
         for &(now, holder, heard_at, stalled_ms) in seen {
-            let sighting =
-                Sighting { holder: NodeId(holder), heard_at: heard_at.map(Millis), stalled_ms };
+            let sighting = Sighting {
+                holder: NodeId(holder),
+                heard_at: heard_at.map(Millis),
+                stalled_ms,
+                uncommitted_since: None,
+            };
             watch.observe(Millis(now), ADDRESS, sighting, |_| is_impaired);
         }
         let gaps = watch.gaps(Millis(seen.last().unwrap().0));
@@ -143,6 +167,27 @@ mod tests {
         assert_eq!(gaps(false, &[SERVED, heard, silent]), [(10_150, None)]);
         let taken = [SERVED, heard, silent, (11_500, 2, None, 0), (11_600, 2, Some(11_600), 0)];
         assert_eq!(gaps(true, &taken), [(10_150, Some(11_700))]);
+    }
+
+    #[test]
+    fn a_gap_starts_with_the_changes_that_the_holder_has_just_failed_to_commit() {
+        for (moved_at, expected) in [(16_000, 10_100), (19_000, 18_900)] {
+            let mut watch = GapWatch::default();
+            let reports = [(11_000, 1, Some(10_100)), (13_500, 1, Some(12_000)), (15_900, 1, None)];
+            for (now, holder, since) in
+                reports.into_iter().chain([(moved_at - 100, 1, None), (moved_at, 2, None)])
+            {
+                let (now, uncommitted_since) = (Millis(now), since.map(Millis));
+                let sighting = Sighting {
+                    holder: NodeId(holder),
+                    heard_at: Some(now),
+                    stalled_ms: 0,
+                    uncommitted_since,
+                };
+                watch.observe(now, ADDRESS, sighting, |_| false);
+            }
+            assert_eq!(watch.gaps(Millis(moved_at))[0].since, Millis(expected));
+        }
     }
 
     #[test]

@@ -313,8 +313,11 @@ impl SlotReconciler {
                 (may_hold || table.is_fixed(addr)) && !table.unacquired().contains(&addr)
             };
             let heard = if may_be_served { self.raft.heard_at(holder) } else { None };
+            let uncommitted_since = (self.cluster.borrow().live.get(&holder))
+                .and_then(|member| member.status.load.uncommitted_since);
             let sighting = Sighting {
                 holder,
+                uncommitted_since,
                 heard_at: heard.map(|(at, _)| self.clock.at(at).unwrap_or(now)),
                 stalled_ms: heard.map_or(0, |(_, stalled)| Millis::from(stalled).0),
             };

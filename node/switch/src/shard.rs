@@ -16,7 +16,7 @@ mod timer_hold;
 use std::collections::BTreeMap;
 use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -104,6 +104,8 @@ pub(crate) struct ShardParts {
     pub(crate) pulse: Pulse,
     /// Publishes the number of active calls.
     pub(crate) calls: Arc<AtomicUsize>,
+    /// Publishes the cluster time of the oldest proposal in flight, or `u64::MAX`.
+    pub(crate) oldest_proposal: Arc<AtomicU64>,
     /// The active configuration.
     pub(crate) config: watch::Receiver<Arc<ActiveConfig>>,
     /// The health of the trunks.
@@ -178,6 +180,8 @@ enum ProposedFor {
 struct ProposalInFlight {
     origin: ProposedFor,
     since: Instant,
+    /// The same time on the cluster clock.
+    at: Millis,
     cause: Option<Cause>,
 }
 
@@ -304,6 +308,8 @@ impl Shard {
             self.parts.tap.hand_over();
             self.parts.egress.send_all(&mut self.outbox);
             self.parts.calls.store(self.parts.engine.live_calls(), Ordering::Relaxed);
+            let oldest = self.proposed.values().next().map_or(u64::MAX, |pending| pending.at.0);
+            self.parts.oldest_proposal.store(oldest, Ordering::Relaxed);
             self.publish_counts();
             if self.has_more() {
                 tokio::task::yield_now().await;
@@ -424,7 +430,7 @@ impl Shard {
 
     fn outcome(&mut self, decided: DecidedProposal) {
         let Some(pending) = self.proposed.remove(&decided.token) else { return };
-        let ProposalInFlight { origin: proposed, since, cause } = pending;
+        let ProposalInFlight { origin: proposed, since, cause, .. } = pending;
         let now = self.parts.clock.now();
         let took = nanos(self.parts.clock.monotonic(), since);
         self.backlog.decided(now, Duration::from_nanos(took));
@@ -871,7 +877,8 @@ impl Shard {
             Ok(()) => {
                 let since = self.parts.clock.monotonic();
                 let cause = self.cause.take();
-                self.proposed.insert(token, ProposalInFlight { origin: proposed, since, cause });
+                self.proposed
+                    .insert(token, ProposalInFlight { origin: proposed, since, at: now, cause });
                 self.parts.protection.pressure.in_flight.fetch_add(1, Ordering::Relaxed);
             }
             Err(error) => {

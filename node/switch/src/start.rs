@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 
 use holdline_call::{CallCapacity, CallEngine, Directory};
 use holdline_cluster::forward::Forwarder;
 use holdline_cluster::gossip::Gossip;
-use holdline_model::{Name, NodeUp};
+use holdline_model::{Millis, Name, NodeUp};
 use holdline_raft::RaftHandle;
 use holdline_recording::{Recordings, RecordingsParts};
 use holdline_routing::{Trunks, TrunksView};
@@ -109,6 +109,7 @@ pub struct Switch {
     to_trunks: TrunkSender,
     /// Each shard's number of active calls.
     calls: Vec<Arc<AtomicUsize>>,
+    oldest_proposals: Vec<Arc<AtomicU64>>,
 }
 
 /// Each shard's number of calls per trunk.
@@ -157,6 +158,7 @@ impl Switch {
             is_restart: parts.raft.state().node(runtime.config.node.id).is_some(),
             egress: start_egress(runtime, parts),
             calls: shards.iter().map(|_| Arc::default()).collect(),
+            oldest_proposals: shards.iter().map(|_| Arc::new(AtomicU64::new(u64::MAX))).collect(),
             shards,
             protection,
             traces: Traces::start(runtime, parts.raft.state(), parts.config.clone(), fill.clone()),
@@ -235,6 +237,15 @@ impl Switch {
         &self.egress.table
     }
 
+    /// Returns the time of the oldest change to a call that is not committed yet, if that takes unusually
+    /// long. It may be a BYE, of which no other node knows.
+    #[must_use]
+    pub fn uncommitted_since(&self, now: Millis) -> Option<Millis> {
+        let oldest = self.oldest_proposals.iter().map(|at| at.load(Ordering::Relaxed)).min()?;
+        let oldest = Millis(oldest);
+        (now.since(oldest) > crate::gaps::SILENCE_MS).then_some(oldest)
+    }
+
     /// Returns the number of calls that this node owns.
     pub fn active_calls(&self) -> usize {
         self.calls.iter().map(|calls| calls.load(Ordering::Relaxed)).sum()
@@ -272,7 +283,10 @@ impl Switch {
             logins: Some(logins),
         });
         let mut trunk_calls = TrunkCalls::new();
-        for (index, (inputs, calls)) in inputs.into_iter().zip(&self.calls).enumerate() {
+        let gauges = self.calls.iter().zip(&self.oldest_proposals);
+        for (index, (inputs, (calls, oldest_proposal))) in
+            inputs.into_iter().zip(gauges).enumerate()
+        {
             let options = runtime.config.call_options(&active.shared);
             let registrar = active.shared.registrar.clone();
             let mut engine = CallEngine::new(options, Arc::clone(&active.routing), seed()?)
@@ -298,6 +312,7 @@ impl Switch {
                 watch: Pressure::shard(index),
                 pulse: self.pulses.add("a shard"),
                 calls: Arc::clone(calls),
+                oldest_proposal: Arc::clone(oldest_proposal),
                 config: self.config.clone(),
                 trunks: self.trunks.clone(),
                 trunk_calls: watch::Sender::default(),

@@ -126,3 +126,16 @@ fn a_call_that_is_answered_before_the_end_of_a_gap_is_noticed_is_billed_in_full(
     world.receive(caller(), request_from_caller("BYE", 2, &ok, ""));
     assert_eq!((world.cdr().duration_ms, world.cdr().details.is_end_estimated), (1_000, false));
 }
+
+#[test]
+fn a_call_that_is_answered_before_the_end_of_an_outage_is_recorded_is_billed_in_full() {
+    let mut world = World::new();
+    let (_, ok) = world.up();
+    let (since, until) = (Millis(START.0 - 6_000), START.plus_ms(800));
+    let outage = holdline_model::Outage { since, until, slots: None, addresses: Vec::new() };
+    world.pass(800);
+    world.input(Input::Outages([outage].into()));
+    world.pass(700);
+    world.receive(caller(), request_from_caller("BYE", 2, &ok, ""));
+    assert_eq!((world.cdr().duration_ms, world.cdr().details.is_end_estimated), (1_500, false));
+}

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
-use holdline_model::{Format, Incarnation, Name, NodeAddress};
+use holdline_model::{Format, Incarnation, Millis, Name, NodeAddress};
 
 /// The status that a node publishes about itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -53,6 +53,8 @@ pub struct NodeLoad {
     pub store_failing: bool,
     /// The virtual IPs that the node fails to acquire.
     pub unacquired: Vec<SocketAddr>,
+    /// The cluster time of the oldest change to a call that the node is slow to commit.
+    pub uncommitted_since: Option<Millis>,
 }
 
 impl GossipStatus {
@@ -97,6 +99,9 @@ impl GossipStatus {
                 audio_tenants: tenants.take(MAX_AUDIO_TENANTS).map(Name::from).collect(),
                 store_failing: value(STORE_FAILING) == Some("1"),
                 unacquired: unacquired.filter_map(|text| text.parse().ok()).collect(),
+                uncommitted_since: value(UNCOMMITTED)
+                    .and_then(|text| text.parse().ok())
+                    .map(Millis),
             },
             trunks: BTreeMap::new(),
         })
@@ -128,7 +133,9 @@ impl NodeLoad {
         let tenants = self.audio_tenants.iter().take(MAX_AUDIO_TENANTS);
         let cpu = self.cpu_percent.map(|percent| percent.to_string()).unwrap_or_default();
         let unacquired: Vec<String> = self.unacquired.iter().map(ToString::to_string).collect();
+        let uncommitted = self.uncommitted_since.map(|at| at.0.to_string()).unwrap_or_default();
         vec![
+            (UNCOMMITTED.to_owned(), uncommitted),
             (UNACQUIRED.to_owned(), unacquired.join(",")),
             (CALLS.to_owned(), self.calls.to_string()),
             (CPU.to_owned(), cpu),
@@ -164,6 +171,7 @@ const AUDIO_OVERLOADED: &str = "audio_overloaded";
 const AUDIO_TENANTS: &str = "audio_tenants";
 const STORE_FAILING: &str = "store_failing";
 const UNACQUIRED: &str = "unacquired";
+const UNCOMMITTED: &str = "uncommitted_since";
 const TRUNK: &str = "trunk.";
 
 /// The maximum number of [`NodeLoad::audio_tenants`].
@@ -201,6 +209,7 @@ mod tests {
                 audio_tenants: vec!["acme".into(), "globex".into()],
                 store_failing: true,
                 unacquired: vec!["192.0.2.7:5060".parse().unwrap()],
+                uncommitted_since: Some(Millis(1_000)),
             },
             trunks: BTreeMap::from([("carrier-a".into(), "active 7 - 3".to_owned())]),
         }

@@ -321,14 +321,24 @@ impl LeaderLoop {
         };
         let owners: BTreeSet<NodeId> = self.state.slots().iter().map(|slot| slot.owner).collect();
         if owners.iter().all(|owner| is_alive(*owner) && self.is_announced(*owner)) {
-            *last = Some(now);
+            let previous = last.replace(now);
             // A node still counts as alive for a while after it has died.
             let requests =
                 owners.iter().filter_map(|owner| contacts.get(owner)?.contact.last_request);
             let silence = now.saturating_duration_since(requests.min().unwrap_or(now));
-            let command = Command::InService(self.ago(silence));
-            self.propose(command, "record that calls are served").await;
+            // The first entry after an outage is its end, so that one keeps its time.
+            let is_steady = previous.is_some_and(|at| now < at + IN_SERVICE_EVERY * 2);
+            let uncommitted = self.uncommitted_since(&owners).filter(|_| is_steady);
+            let at = uncommitted.into_iter().fold(self.ago(silence), Millis::min);
+            self.propose(Command::InService(at), "record that calls are served").await;
         }
+    }
+
+    /// Returns since when one of `owners` may have a BYE that a crash would lose.
+    fn uncommitted_since(&self, owners: &BTreeSet<NodeId>) -> Option<Millis> {
+        let view = self.view.borrow();
+        let reported = |owner| view.live.get(owner)?.status.load.uncommitted_since;
+        Some(owners.iter().filter_map(reported).min()?.max(self.ago(MAX_UNCOMMITTED)))
     }
 
     /// Returns whether the state has a node's current run. Its announcement dates the outage of a restart
@@ -448,6 +458,10 @@ fn presence_of(contact: Option<&NodeContact>, record: Option<&NodeRecord>) -> Pr
 
 /// How long after its start a node may not yet have heard of the others by gossip.
 const GOSSIP_WAIT_MS: u64 = 10_000;
+
+/// The most by which uncommitted changes date `InService` back. Two entries must stay less than 5 s apart,
+/// or they would show an outage.
+const MAX_UNCOMMITTED: Duration = Duration::from_secs(3);
 
 /// The pause between iterations of the loop.
 const LOOP_INTERVAL: Duration = Duration::from_millis(20);
