@@ -158,7 +158,8 @@ fn a_call_whose_money_ran_out_just_before_the_outage_ended_is_verified_too() {
     let callee = world.expect_sent("OPTIONS > target0");
     world.respond(&callee, 200, "");
     assert_eq!(sorted_summaries(&mut world), BYES);
-    assert!(world.cdr().duration_ms >= 10_000, "{:?}", world.cdr());
+    // A peer also responds while it retransmits a BYE that it has sent during the outage.
+    assert_eq!((world.cdr().duration_ms, world.cdr().details.is_end_estimated), (4_000, true));
 }
 
 #[test]
