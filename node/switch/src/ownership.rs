@@ -170,7 +170,6 @@ struct SentToShards {
 struct KnownGaps {
     watch: GapWatch,
     sent: Arc<[Gap]>,
-    had_slots: bool,
 }
 
 /// Runs until `stop` is cancelled.
@@ -298,12 +297,6 @@ impl SlotReconciler {
         let table = self.table.load();
         let now = self.clock.now();
         let may_hold = self.exclusive.leased(self.clock.monotonic()).is_some();
-        let has_slots = table.owned_by(self.me).next().is_some();
-        // It may be this node that was cut off, while the others went on serving.
-        if !has_slots && (known.had_slots || !may_hold) {
-            known.watch = GapWatch::default();
-        }
-        known.had_slots = has_slots;
         for addr in table.addresses() {
             let Some(holder) = table.holder_of(addr) else { continue };
             let may_be_served = if holder == self.me {
