@@ -349,6 +349,8 @@ async fn snapshots_without_disk_space_raise_an_alarm_and_stop_no_node() {
     let (mut stage, volumes) = on_volumes(&options).await;
     let held = stage.bring_up(60, 1).await.unwrap();
     let admin = stage.cluster.admin(1);
+    // Filling a volume holds up its syncs.
+    stage.declare(Condition::Slow);
     for (id, volume) in (1..).zip(&volumes) {
         // A running flush frees space when it ends.
         until("a snapshot waits for space", async || {

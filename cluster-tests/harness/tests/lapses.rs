@@ -31,7 +31,8 @@ async fn hang_up_in_vain(stage: &Stage, numbers: &[String]) {
     sleep(Duration::from_millis(1_700)).await;
 }
 
-/// Asserts that each call is billed for its caller's talk time, within less than T1.
+/// Asserts that each call is billed for its caller's talk time, within less than T1. Only an estimate
+/// may be shorter, because it stops at the start of the gap.
 async fn assert_billed_until_the_bye(stage: &Stage, numbers: &[String]) {
     stage.wait_over(numbers).await.unwrap();
     let cdrs = stage.cdrs_of(numbers).await.unwrap();
@@ -41,7 +42,9 @@ async fn assert_billed_until_the_bye(stage: &Stage, numbers: &[String]) {
         let answered = call.received(Kind::Response(200, UaMethod::Invite)).unwrap();
         let talked = call.sent(Kind::Request(UaMethod::Bye)).unwrap() - answered;
         let billed = Duration::from_millis(cdr.duration_ms);
-        assert!(billed.abs_diff(talked) < Duration::from_millis(450), "{billed:?} for {talked:?}");
+        let error =
+            if cdr.end_estimated { billed.saturating_sub(talked) } else { billed.abs_diff(talked) };
+        assert!(error < Duration::from_millis(450), "{billed:?} for {talked:?}");
     }
 }
 
