@@ -345,14 +345,16 @@ async fn download(rig: &Rig, id: &str) -> Vec<u8> {
     file
 }
 
-/// Returns the nodes whose directory has the audio of a recording.
+/// Returns the nodes whose directory has all the audio of a recording that any has.
 fn holders(rig: &mut Rig, id: &str) -> Vec<u64> {
-    let has_it = |node: &u64| {
-        let root = rig.cluster.node(*node).unwrap().data_dir.join("recordings");
-        let mut spread = std::fs::read_dir(root).into_iter().flatten();
-        spread.any(|entry| entry.unwrap().path().join(id).exists())
-    };
-    (1..=3).filter(has_it).collect()
+    let bytes = [1, 2, 3].map(|node| {
+        let root = rig.cluster.node(node).unwrap().data_dir.join("recordings");
+        let spread = std::fs::read_dir(root).into_iter().flatten().flatten();
+        let runs = spread.filter_map(|entry| std::fs::read_dir(entry.path().join(id)).ok());
+        runs.flatten().map(|run| run.unwrap().metadata().unwrap().len()).sum::<u64>()
+    });
+    let most = bytes.into_iter().max().filter(|most| *most > 0);
+    (1..).zip(bytes).filter(|(_, bytes)| Some(*bytes) == most).map(|(node, _)| node).collect()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -32,6 +32,7 @@ async fn drain_and_undrain_under_load_fail_no_call() {
     let apart = Duration::from_millis(10);
     let held = stage.bring_up(50, 2).await.unwrap();
     let mut all = traffic(&mut stage, 2, 40, apart).await;
+    stage.declare(holdline_check::Condition::Restarting);
     stage.cluster.admin(1).send(api::drain_node(2)).await.unwrap();
     all.extend(traffic(&mut stage, 2, 80, apart).await);
     wait_slots(&mut stage.cluster, 2, "a drained node owns nothing", |slots| slots == 0).await;
