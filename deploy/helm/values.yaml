@@ -96,7 +96,7 @@ monitoring:
     enabled: false
     # A Secret with the key `token`: holdline token create prometheus --role viewer --ttl forever
     tokenSecret: ""
-    # The endpoint's tlsConfig. If it is empty, Prometheus does not verify the nodes' certificates.
+    # The endpoint's tlsConfig, with the CA and the server name by which Prometheus verifies the nodes.
     tlsConfig: {}
   # The rules cover every Holdline cluster that a Prometheus scrapes, so enable them in one release only.
   prometheusRule:

@@ -29,7 +29,7 @@ sip:
   loadBalancer: {address: 192.0.2.30}
 monitoring:
   labels: {release: prometheus}
-  serviceMonitor: {enabled: true, tokenSecret: viewer}
+  serviceMonitor: {enabled: true, tokenSecret: viewer, tlsConfig: {serverName: holdline}}
   prometheusRule: {enabled: true}
 END
 helm lint --strict "$chart"
@@ -100,5 +100,6 @@ sip.mode=loadBalancer,sip.loadBalancer.address=192.0.2.30,configuration=media = 
 sip.mode=loadBalancer,sip.loadBalancer.address=192.0.2.30,configuration=srtp = 'required'|would have no audio
 sip.listeners[0].transport=tls,sip.listeners[0].port=5061|set sip.tlsSecret
 monitoring.serviceMonitor.enabled=true|needs an API token
+monitoring.serviceMonitor.enabled=true,monitoring.serviceMonitor.tokenSecret=viewer|must verify the nodes
 END
 ok "$rejected sets of unsafe or misspelled values are rejected"

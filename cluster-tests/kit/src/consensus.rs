@@ -6,7 +6,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
 
-use holdline_apply::testing::MapState;
+use holdline_apply::memory::MapState;
 use holdline_apply::{Action, LogPosition, apply, expire_tombstones};
 use holdline_call::{Directory, Input, Unreadable};
 use holdline_limit::{Tenants, UserIndex};

@@ -35,6 +35,9 @@
 {{- if and .Values.monitoring.serviceMonitor.enabled (not .Values.monitoring.serviceMonitor.tokenSecret) }}
 {{- fail "Prometheus needs an API token to scrape the nodes: set monitoring.serviceMonitor.tokenSecret" }}
 {{- end }}
+{{- if and .Values.monitoring.serviceMonitor.enabled (not .Values.monitoring.serviceMonitor.tlsConfig) }}
+{{- fail "Prometheus must verify the nodes before it sends its token: set monitoring.serviceMonitor.tlsConfig" }}
+{{- end }}
 
 {{- with lookup "apps/v1" "StatefulSet" .Release.Namespace .Release.Name }}
 {{- if ne (toString (first .spec.template.spec.containers).securityContext.runAsUser) (include "holdline.user" $) }}

@@ -13,7 +13,7 @@ spec:
     - port: admin
       interval: 15s
       scheme: https
-      tlsConfig: {{ $monitor.tlsConfig | default (dict "insecureSkipVerify" true) | toJson }}
+      tlsConfig: {{ toJson $monitor.tlsConfig }}
       authorization:
         credentials: {name: {{ quote $monitor.tokenSecret }}, key: token}
       # The rules and dashboards need the labels job and cluster. A pod's name, unlike its address, is stable.

@@ -204,7 +204,6 @@ tenant = "{TENANT}"
 address = "{pbx}"
 sources = ["{pbx_ip}"]
 redirect = "forward"
-inbound.verify_forwarding = true
 media = "relay"
 media_networks = ["{carrier_ip}/32"]
 

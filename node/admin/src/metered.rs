@@ -86,7 +86,7 @@ impl Meter {
     }
 
     fn charge_commits(&self, tenant: &Name) -> Result<(), Problem> {
-        let Some(quota) = self.protection.quotas.of(tenant) else { return Ok(()) };
+        let quota = self.protection.quotas.of(tenant);
         if quota.start_change(self.clock.now(), COMMITS_PER_CHANGE) {
             return Ok(());
         }

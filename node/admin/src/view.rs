@@ -60,7 +60,7 @@ impl<'a> From<&'a CallRecord> for Tenancy<'a> {
     fn from(record: &'a CallRecord) -> Self {
         let program = record.program.as_ref().map(|program| &program.tenant);
         let decision = record.terms().map(|terms| &terms.decision);
-        Self { tenant: &record.admission.tenant, program, decision }
+        Self { tenant: record.tenant(), program, decision }
     }
 }
 

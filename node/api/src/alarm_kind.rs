@@ -231,6 +231,11 @@ alarm_kinds! {
             because the cluster cannot recover from it by itself."
         => "Mount or put back `recordings/` on a node that had them, and restart that node. Otherwise \
             delete the recordings.";
+    AddressContested "address_contested" Warning, blocks_restart = false:
+        "The host name of a customer's trunk has an address that a carrier or another tenant's trunk had \
+            first. That one keeps it, and calls from there are not the newcomer's. Both tenants get the alert."
+        => "Correct the DNS record. If the two share a server, give both trunks `sources`, and tell them \
+            apart by `tech_prefix` or a password.";
     TenantUnusable "tenant_unusable" Warning, blocks_restart = false:
         "The stored settings of a tenant cannot be loaded, so its trunks, domains and applications are \
             out of service."
@@ -409,6 +414,7 @@ impl AlarmKind {
             | Self::TenantSuspended
             | Self::RecordingQuotaReached
             | Self::TenantUnusable
+            | Self::AddressContested
             | Self::TenantOverQuota
             | Self::FraudSuspected
             | Self::ApplicationFailing => Concern::Tenant,

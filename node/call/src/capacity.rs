@@ -322,7 +322,7 @@ mod tests {
         let capacity =
             Arc::new(CallCapacity::new(CapacityOptions { bytes, ..CapacityOptions::default() }));
         let quotas = crate::quota::TenantQuotas::default();
-        let [greedy, other] = ["greedy", "other"].map(|name| quotas.of(&name.into()).unwrap());
+        let [greedy, other] = ["greedy", "other"].map(|name| quotas.of(&name.into()));
         let mut guards = Vec::new();
         while capacity.has_share(&greedy) {
             let user = Originator::User(guards.len().to_string().into());

@@ -112,7 +112,7 @@ impl Environment {
 
     /// Returns the quota that a request of `tenant` from `trunk` counts toward. A carrier has none.
     pub(crate) fn quota_of(&self, tenant: &Name, trunk: &Name) -> Option<Arc<TenantQuota>> {
-        if self.is_carrier_trunk(trunk) { None } else { self.quotas.of(tenant) }
+        (!self.is_carrier_trunk(trunk)).then(|| self.quotas.of(tenant))
     }
 
     pub(crate) fn is_carrier_trunk(&self, trunk: &Name) -> bool {

@@ -217,7 +217,7 @@ impl RejectedCall {
     pub(crate) fn of_record(record: &CallRecord, reason: RejectReason, status: u16) -> Self {
         let admission = &record.admission;
         Self {
-            tenant: admission.tenant.clone(),
+            tenant: record.tenant().clone(),
             trunk: admission.trunk.clone(),
             called: admission.demand.called.clone(),
             route: record.terms().and_then(|terms| terms.decision.route.clone()),

@@ -17,8 +17,8 @@ use holdline_model::media::{
 use holdline_model::program::Program;
 use holdline_model::tenant::DEFAULT_TENANT;
 use holdline_model::{
-    CallIdentifier, CallRecord, Cidr, Controller, Flow, LegId, LegState, Name, Phase, Sdp, Target,
-    Transport, is_private,
+    CallIdentifier, CallRecord, CallTerms, Cidr, Controller, Flow, LegId, LegState, Name, Phase,
+    Sdp, Target, Transport, is_private,
 };
 use holdline_registrar::Directory;
 use holdline_sdp::{
@@ -277,7 +277,16 @@ impl Planner<'_> {
 
     fn tenant(&self) -> Name {
         let CallRecord { admission, program, targets, .. } = self.record;
-        customer_of(self.env, self.directory, &admission.tenant, program.as_deref(), targets)
+        match self.record.terms().and_then(CallTerms::receiver) {
+            Some(receiver) => receiver.clone(),
+            None => customer_of(
+                self.env,
+                self.directory,
+                &admission.tenant,
+                program.as_deref(),
+                targets,
+            ),
+        }
     }
 
     /// Returns whether any of these parties needs the relay if it is dialed.

@@ -13,7 +13,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdline_model::persistent::PersistentMap;
-use holdline_model::tenant::DEFAULT_TENANT;
 use holdline_model::{Millis, Name};
 use parking_lot::Mutex;
 
@@ -72,9 +71,8 @@ struct Tenants {
     quotas: BTreeMap<Name, Arc<TenantQuota>>,
 }
 
-fn rate_of(rates: &PersistentMap<Name, NonZeroU32>, tenant: &Name) -> Option<NonZeroU32> {
-    let default = (tenant.as_str() != DEFAULT_TENANT).then_some(DEFAULT_RATE);
-    rates.get(tenant).copied().or(default)
+fn rate_of(rates: &PersistentMap<Name, NonZeroU32>, tenant: &Name) -> NonZeroU32 {
+    rates.get(tenant).copied().unwrap_or(DEFAULT_RATE)
 }
 
 impl TenantQuotas {
@@ -84,15 +82,15 @@ impl TenantQuotas {
         let _dropped_after_the_lock = std::mem::replace(&mut self.0.lock().rates, rates);
     }
 
-    /// Returns the quota of a tenant, or `None` if it is not metered.
+    /// Returns the quota of a tenant.
     #[must_use]
-    pub fn of(&self, tenant: &Name) -> Option<Arc<TenantQuota>> {
+    pub fn of(&self, tenant: &Name) -> Arc<TenantQuota> {
         let mut tenants = self.0.lock();
-        let rate = rate_of(&tenants.rates, tenant)?;
+        let rate = rate_of(&tenants.rates, tenant);
         let new = || Arc::new(TenantQuota(Mutex::new(QuotaState::new(rate))));
         let quota = tenants.quotas.entry(tenant.clone()).or_insert_with(new);
         quota.0.lock().set_rate(rate);
-        Some(Arc::clone(quota))
+        Arc::clone(quota)
     }
 
     /// Returns the tenants that were limited in the last minute, and forgets the idle ones.
@@ -104,7 +102,7 @@ impl TenantQuotas {
         quotas.retain(|tenant, quota| {
             let is_shared = Arc::strong_count(quota) > 1;
             let mut state = quota.0.lock();
-            state.set_rate(rate_of(rates, tenant).unwrap_or(NonZeroU32::MAX));
+            state.set_rate(rate_of(rates, tenant));
             let usage = state.usage(now);
             limited.extend(usage.is_limited.then(|| tenant.clone()));
             is_shared || usage.is_limited || state.debt_ns(now) > 0 || state.commits != [0; 2]
@@ -282,17 +280,17 @@ mod tests {
     #[test]
     fn background_work_stops_first_and_active_calls_last() {
         let quotas = TenantQuotas::default();
-        let quota = quotas.of(&"acme".into()).unwrap();
+        let quota = quotas.of(&"acme".into());
         let kinds = [WorkKind::Background, WorkKind::New, WorkKind::Change];
         assert_eq!(kinds.map(|kind| exhaust(&quota, NOW, kind)), [2_500; 3]);
         assert_eq!(quota.wait(NOW, WorkKind::New), Some(Duration::from_secs(6)));
         assert_eq!(exhaust(&quota, NOW.plus_ms(2_000), WorkKind::Change), 1_000);
-        assert_eq!(quotas.of(&"other".into()).unwrap().wait(NOW, WorkKind::Background), None);
+        assert_eq!(quotas.of(&"other".into()).wait(NOW, WorkKind::Background), None);
     }
 
     #[test]
     fn an_import_through_the_api_stops_no_call_and_a_flood_does_not_close_the_api() {
-        let quota = TenantQuotas::default().of(&"acme".into()).unwrap();
+        let quota = TenantQuotas::default().of(&"acme".into());
         assert_eq!((0..5_000).filter(|_| quota.start_change(NOW, 4)).count(), 1_000);
         assert_eq!(quota.wait(NOW, WorkKind::New), None);
         quota.charge(NOW, 1_000_000);
@@ -303,30 +301,28 @@ mod tests {
     #[test]
     fn a_debt_ends_within_a_minute_or_when_the_rate_is_raised() {
         let quotas = TenantQuotas::default();
-        let quota = quotas.of(&"acme".into()).unwrap();
+        let quota = quotas.of(&"acme".into());
         quota.charge(NOW, 1_000_000);
         assert!(quota.wait(NOW, WorkKind::New).is_some());
         let later = NOW.plus_ms(60_000);
         assert_eq!(quota.wait(later, WorkKind::New), None);
         quota.charge(later, 1_000_000);
         quotas.set_rates([("acme".into(), NonZeroU32::new(1_000).unwrap())].into_iter().collect());
-        let quota = quotas.of(&"acme".into()).unwrap();
+        let quota = quotas.of(&"acme".into());
         assert_eq!(exhaust(&quota, later, WorkKind::New), 10_000);
     }
 
     #[test]
-    fn the_default_tenant_is_metered_only_if_it_has_a_rate() {
-        let quotas = TenantQuotas::default();
-        assert!(quotas.of(&"default".into()).is_none());
-        quotas.set_rates([("default".into(), NonZeroU32::MIN)].into_iter().collect());
-        assert!(quotas.of(&"default".into()).is_some());
+    fn the_default_tenant_is_metered_like_any_other() {
+        let quota = TenantQuotas::default().of(&"default".into());
+        assert_eq!(quota.0.lock().rate, DEFAULT_RATE);
     }
 
     #[test]
     fn a_limited_tenant_is_reported_for_a_minute_and_then_forgotten() {
         let quotas = TenantQuotas::default();
-        exhaust(&quotas.of(&"acme".into()).unwrap(), NOW, WorkKind::New);
-        assert_eq!(quotas.of(&"acme".into()).unwrap().usage(NOW).commits_per_second, 500);
+        exhaust(&quotas.of(&"acme".into()), NOW, WorkKind::New);
+        assert_eq!(quotas.of(&"acme".into()).usage(NOW).commits_per_second, 500);
         assert_eq!(quotas.limited(NOW.plus_ms(59_000)), [Name::from("acme")]);
         assert!(quotas.limited(NOW.plus_ms(60_000)).is_empty());
         assert!(quotas.0.lock().quotas.is_empty());

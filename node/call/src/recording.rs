@@ -57,7 +57,7 @@ pub(crate) fn prepare(routing: &Routing, directory: &dyn Directory, admit: &mut 
     }
     plan.add_targets(&admit.targets, &called);
     if !plan.has_customer {
-        plan.add_tenant(caller(), &admit.tenant, &called, None);
+        plan.add_tenant(caller(), admit.owner(), &called, None);
     }
     admit.recordings.extend(plan.planned);
 }

@@ -9,9 +9,9 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD_NO_PAD as BASE64;
-use holdline_model::Name;
 use holdline_model::access::AuthToken;
 use holdline_model::recording::RecordingId;
+use holdline_model::{Format, Name};
 use holdline_storage::encryption::{Cipher, EncryptionKey, NONCE};
 
 use crate::cluster_key::ClusterKey;
@@ -24,6 +24,7 @@ const PREFIX: &str = "encrypted:";
 pub struct SecretCipher {
     key: EncryptionKey,
     nonce_key: EncryptionKey,
+    format: Format,
 }
 
 /// The secret at this key path cannot be decrypted.
@@ -40,14 +41,26 @@ impl SecretCipher {
         Self {
             key: derive(b"holdline config key v1"),
             nonce_key: derive(b"holdline config nonce v1"),
+            format: Format::V2,
         }
+    }
+
+    /// Returns the cipher for a cluster in `format`. Nodes of format 1 cannot decrypt URLs.
+    #[must_use]
+    pub const fn in_format(mut self, format: Format) -> Self {
+        self.format = format;
+        self
     }
 
     /// Returns `text` with its secrets encrypted.
     #[must_use]
     pub fn encrypt(&self, text: &str) -> String {
-        let Ok(encrypted) = secret::rewrite::<!>(text, |path, secret| {
-            Ok(format!("\"{PREFIX}{}\"", BASE64.encode(self.encrypt_value(path, secret))))
+        let Ok(encrypted) = secret::rewrite::<!>(text, |secret, value| {
+            if secret.is_url() && self.format < Format::V2 {
+                return Ok(value.to_owned());
+            }
+            let ciphertext = BASE64.encode(self.encrypt_value(&secret.path, value));
+            Ok(format!("\"{}{PREFIX}{ciphertext}\"", secret.public))
         });
         encrypted
     }
@@ -57,12 +70,16 @@ impl SecretCipher {
     /// # Errors
     /// A secret was encrypted with another key or for another key path.
     pub fn decrypt(&self, text: &str) -> Result<String, UndecryptableSecret> {
-        let decrypt = |path: &str, value: &str| {
-            let bytes = BASE64.decode(value.trim_matches('"').strip_prefix(PREFIX)?).ok()?;
-            self.decrypt_value(path, &bytes)
-        };
-        secret::rewrite(text, |path, value| {
-            decrypt(path, value).ok_or_else(|| UndecryptableSecret(path.to_owned()))
+        secret::rewrite(text, |secret, value| {
+            let ciphertext = value.trim_matches('"').strip_prefix(&secret.public);
+            let ciphertext = ciphertext.and_then(|rest| rest.strip_prefix(PREFIX));
+            // Format 1 stores URLs in plaintext.
+            if ciphertext.is_none() && secret.is_url() {
+                return Ok(value.to_owned());
+            }
+            let bytes = ciphertext.and_then(|text| BASE64.decode(text).ok());
+            let plaintext = bytes.and_then(|bytes| self.decrypt_value(&secret.path, &bytes));
+            plaintext.ok_or_else(|| UndecryptableSecret(secret.path.clone()))
         })
     }
 
@@ -70,8 +87,11 @@ impl SecretCipher {
     /// restore uses this when the original cluster key is lost.
     #[must_use]
     pub fn replace(&self, text: &str) -> String {
-        let Ok(replaced) = secret::rewrite::<!>(text, |path, _| {
-            Ok(secret::from_hex_digits(path, hex::encode(self.nonce_key.derive(path.as_bytes()))))
+        let Ok(replaced) = secret::rewrite::<!>(text, |secret, value| {
+            if secret.is_url() && !value.contains(PREFIX) {
+                return Ok(value.to_owned());
+            }
+            Ok(secret.with_digits(hex::encode(self.nonce_key.derive(secret.path.as_bytes()))))
         });
         replaced
     }

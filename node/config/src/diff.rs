@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use holdline_routing::EMERGENCY_NUMBERS;
 use toml::{Table, Value};
 
-use crate::secret::is_secret;
+use crate::secret::{URL_KEYS, is_secret, public_part};
 use crate::shared::route::ANY;
 
 /// Values by dotted key.
@@ -213,15 +213,25 @@ fn changed_keys(old: &Keys, new: &Keys) -> String {
     let parts = keys.into_iter().filter_map(|key| match (old.get(key), new.get(key)) {
         (old, new) if old == new => None,
         (Some(_), Some(_)) if is_secret(key) => Some(format!("{key} is replaced")),
+        (old, new) if is_url(key) && display(key, old) == display(key, new) => {
+            Some(format!("{key} is replaced"))
+        }
         (old, new) => Some(format!("{key} {} → {}", display(key, old), display(key, new))),
     });
     parts.collect::<Vec<_>>().join("; ")
+}
+
+fn is_url(key: &str) -> bool {
+    key.rsplit('.').next().is_some_and(|key| URL_KEYS.contains(&key))
 }
 
 fn display(key: &str, value: Option<&Value>) -> String {
     match value {
         None => "(not set)".to_owned(),
         Some(_) if is_secret(key) => "(secret)".to_owned(),
+        Some(Value::String(url)) if is_url(key) => {
+            public_part(url).map_or_else(|| url.clone(), |origin| format!("{origin}(secret)"))
+        }
         Some(Value::String(text)) if !text.is_empty() => text.replace(char::is_control, " "),
         Some(Value::Array(items)) if !items.is_empty() => {
             items.iter().map(|item| display(key, Some(item))).collect::<Vec<_>>().join(", ")

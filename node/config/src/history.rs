@@ -126,7 +126,7 @@ impl ConfigHistory {
     /// Reads the history from the local replica. If that is stale, apply rejects the planned command.
     #[must_use]
     pub fn read(config: &Config, state: &StateReader) -> Self {
-        let cipher = SecretCipher::new(&config.cluster.key);
+        let cipher = SecretCipher::new(&config.cluster.key).in_format(state.format());
         Self { versions: state.configs(), cipher, tenants: None }
     }
 

@@ -56,7 +56,7 @@ pub use node_file::{Config, ConfigSource, NodeConfig};
 pub use overlay::{MergedConfig, SourceFile};
 pub use reader::ConfigKey;
 pub use references::{DefinedNames, NameKind, Reference, required_tenants};
-pub use secret::{UNCHANGED, hide_secrets, is_secret, read_secret};
+pub use secret::{UNCHANGED, URL_KEYS, hide_secrets, is_secret, read_secret};
 pub use shared::SharedConfig;
 pub use shared::alarms::{AlarmReceiver, AlarmsConfig, ReceiverFormat, Webhook};
 pub use shared::application::CallApiConfig;

@@ -35,6 +35,9 @@ pub(crate) const MAX_ERRORS: usize = 50;
 /// A key that differs by more edits is suggested, but may mean something else and take other values.
 const MAX_TYPO_EDITS: usize = 2;
 
+/// Keys that are skipped, because what they asked for always holds. Stored documents and rows have them.
+const RETIRED_KEYS: [&str; 1] = ["verify_forwarding"];
+
 /// Declares and reads the keys of a [`Table`]. The doc comment is the key's description in the
 /// reference.
 ///
@@ -393,7 +396,7 @@ impl<'a> Table<'a> {
             let offset = name.span().start;
             let name: &str = name.get_ref().as_ref();
             self.reader.name_syntax_error(offset, || self.path_of(name));
-            if self.withheld.contains(&name) {
+            if self.withheld.contains(&name) || RETIRED_KEYS.contains(&name) {
                 continue;
             }
             let key = self.keys.iter().find(|key| key.name == name).or_else(|| {

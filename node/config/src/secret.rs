@@ -8,6 +8,7 @@ use std::ops::Range;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
+use holdline_model::url_origin;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
@@ -19,6 +20,9 @@ use crate::reader::{Reader, Schema};
 pub const UNCHANGED: &str = "<unchanged>";
 
 const SECRET_KEYS: [&str; 5] = ["token", "secret", "password", "ha1_md5", "ha1_sha256"];
+
+/// The keys whose values are URLs that we send requests to. All but their origin is a secret.
+pub const URL_KEYS: [&str; 3] = ["url", "fallback_url", "status_callback"];
 
 /// The permission bits for users other than the owner and the group.
 pub(crate) const WORLD_ACCESS: u32 = 0o007;
@@ -81,24 +85,33 @@ pub fn is_secret(key: &str) -> bool {
     key.rsplit('.').next().is_some_and(|key| SECRET_KEYS.contains(&key))
 }
 
-/// Returns whether a document has inline secrets, as opposed to naming files that hold them.
-pub(crate) fn contains_secrets(text: &str) -> bool {
-    !find_secrets(text).is_empty()
+/// Returns the origin of a URL with a slash after it, if the URL has more than that.
+pub(crate) fn public_part(url: &str) -> Option<String> {
+    let origin = url_origin(url);
+    let shown = format!("{origin}/");
+    (url != origin && url != shown).then_some(shown)
 }
 
-/// Returns `text` with each secret replaced by [`UNCHANGED`].
+/// Returns whether a document has inline secrets other than URLs, as opposed to naming files that hold
+/// them.
+pub(crate) fn contains_secrets(text: &str) -> bool {
+    find_secrets(text).iter().any(|secret| !secret.is_url())
+}
+
+/// Returns `text` with each secret replaced by [`UNCHANGED`]. A URL keeps its origin.
 #[must_use]
 pub fn hide_secrets(text: &str) -> String {
-    let Ok(hidden) = rewrite::<!>(text, |_, _| Ok(format!("\"{UNCHANGED}\"")));
+    let Ok(hidden) =
+        rewrite::<!>(text, |secret, _| Ok(format!("\"{}{UNCHANGED}\"", secret.public)));
     hidden
 }
 
 /// Replaces each [`UNCHANGED`] by a well-formed dummy, so that a document can be validated without
 /// access to the cluster.
 pub(crate) fn with_dummy_secrets(text: &str) -> String {
-    let Ok(text) = rewrite::<!>(text, |path, secret| match secret.contains(UNCHANGED) {
-        true => Ok(from_hex_digits(path, "0".repeat(64))),
-        false => Ok(secret.to_owned()),
+    let Ok(text) = rewrite::<!>(text, |secret, value| match value.contains(UNCHANGED) {
+        true => Ok(secret.with_digits("0".repeat(64))),
+        false => Ok(value.to_owned()),
     });
     text
 }
@@ -114,19 +127,17 @@ pub(crate) fn restore_secrets(
     if !text.contains(UNCHANGED) {
         return (text.to_owned(), Vec::new());
     }
-    // `before` may be the whole document, for each row of an import.
-    if !text.contains(UNCHANGED) {
-        return (text.to_owned(), Vec::new());
-    }
     let current = find_secrets(before);
     let reader = Reader::new(text, file, Schema::default());
     let mut restored = text.to_owned();
     // Replacing from the end keeps the remaining byte ranges valid.
-    for Secret { path, span } in find_secrets(text).into_iter().rev() {
-        if text.get(span.clone()).unwrap_or_default().trim_matches(['"', '\'']) != UNCHANGED {
+    for Secret { path, span, public } in find_secrets(text).into_iter().rev() {
+        let value = text.get(span.clone()).unwrap_or_default().trim_matches(['"', '\'']);
+        if value.strip_prefix(&public) != Some(UNCHANGED) {
             continue;
         }
-        let kept = current.iter().find(|secret| secret.path == path);
+        // Another origin must not receive the secret part of a URL.
+        let kept = current.iter().find(|secret| secret.path == path && secret.public == public);
         match kept.and_then(|secret| before.get(secret.span.clone())) {
             Some(secret) => restored.replace_range(span, secret),
             None => {
@@ -138,39 +149,53 @@ pub(crate) fn restore_secrets(
     (restored, reader.into_errors())
 }
 
-/// Turns 64 hexadecimal digits into a quoted secret that is valid for the key at `path`.
-pub(crate) fn from_hex_digits(path: &str, mut digits: String) -> String {
-    digits.truncate(if path.ends_with("ha1_sha256") { 64 } else { 32 });
-    format!("\"{digits}\"")
-}
-
-/// Replaces each secret by the result of `replace`, which receives its key path and its value as
-/// written, including the quotes.
+/// Replaces each secret by the result of `replace`, which also receives its value as written,
+/// including the quotes.
 pub(crate) fn rewrite<E>(
     text: &str,
-    replace: impl Fn(&str, &str) -> Result<String, E>,
+    replace: impl Fn(&Secret, &str) -> Result<String, E>,
 ) -> Result<String, E> {
     let mut result = String::with_capacity(text.len());
     let mut copied = 0;
-    for Secret { path, span } in find_secrets(text) {
+    for secret in find_secrets(text) {
+        let span = secret.span.clone();
         result.push_str(text.get(copied..span.start).unwrap_or_default());
         copied = span.end;
-        result.push_str(&replace(&path, text.get(span).unwrap_or_default())?);
+        result.push_str(&replace(&secret, text.get(span).unwrap_or_default())?);
     }
     Ok(result + text.get(copied..).unwrap_or_default())
 }
 
-struct Secret {
+pub(crate) struct Secret {
     /// The key path. List entries are identified by name, as in `trunk "a".credentials.password`.
-    path: String,
+    pub(crate) path: String,
     /// The byte range of the value, including the quotes.
     span: Range<usize>,
+    /// The start of the value that anybody may see. Only a URL has one.
+    pub(crate) public: String,
+}
+
+impl Secret {
+    pub(crate) const fn is_url(&self) -> bool {
+        !self.public.is_empty()
+    }
+
+    /// Turns 64 hexadecimal digits into a quoted value that is valid for this key.
+    pub(crate) fn with_digits(&self, mut digits: String) -> String {
+        digits.truncate(if self.path.ends_with("ha1_sha256") { 64 } else { 32 });
+        format!("\"{}{digits}\"", self.public)
+    }
 }
 
 /// Returns the secrets in document order. Lines with syntax errors are skipped.
 fn find_secrets(text: &str) -> Vec<Secret> {
     // Most rows have no secret, and need not be parsed for one. An escape sequence can spell any key.
-    if !SECRET_KEYS.iter().chain(&["cluster", "\\"]).any(|word| text.contains(*word)) {
+    if !SECRET_KEYS
+        .iter()
+        .chain(&URL_KEYS)
+        .chain(&["cluster", "\\"])
+        .any(|word| text.contains(*word))
+    {
         return Vec::new();
     }
     let (table, _) = DeTable::parse_recoverable(text);
@@ -197,7 +222,12 @@ fn collect(path: &str, key: &str, value: &Spanned<DeValue<'_>>, found: &mut Vec<
             }
         }
         _ if SECRET_KEYS.contains(&key) || path == "cluster.key" => {
-            found.push(Secret { path: path.to_owned(), span: value.span() });
+            found.push(Secret { path: path.to_owned(), span: value.span(), public: String::new() });
+        }
+        // `call_api.url` is our own address, which peers are told.
+        DeValue::String(url) if URL_KEYS.contains(&key) && path != "call_api.url" => {
+            let secret = |public| Secret { path: path.to_owned(), span: value.span(), public };
+            found.extend(public_part(url).map(secret));
         }
         _ => {}
     }
@@ -234,6 +264,19 @@ mod tests {
         let expected = "c.toml:8:12: trunk \"c\".peer_credentials.password: there is no current \
             secret for <unchanged> to keep; specify the secret";
         assert_eq!(errors, [expected]);
+    }
+
+    #[test]
+    fn a_url_shows_only_its_origin_and_keeps_its_secret_only_there() {
+        let text = "[[webhook]]\nname = 'a'\nurl = 'https://u:p1@h.test:8/p2?k=p3'\n\
+            [[webhook]]\nname = 'b'\nurl = 'https://h.test/'\n";
+        let hidden = hide_secrets(text);
+        let expected = "\"https://h.test:8/<unchanged>\"";
+        assert_eq!(hidden, text.replace("'https://u:p1@h.test:8/p2?k=p3'", expected));
+        let restore = |new: &str| restore_secrets(new, text, Path::new("c.toml"));
+        assert_eq!(restore(&hidden).0, text);
+        assert_eq!(restore(&hidden.replace("h.test:8", "other.test")).1.len(), 1);
+        assert!(!contains_secrets(text));
     }
 
     #[test]

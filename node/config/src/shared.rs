@@ -45,8 +45,8 @@ use holdline_model::limit::CustomerLimits;
 use holdline_model::limits::MAX_FRAUD_RULES;
 use holdline_model::{Cidr, Name};
 use holdline_routing::{
-    Announcements, ApplicationRoute, Barring, NumberEdit, Route, Routing, RoutingError,
-    TrunkAddress, TrunkGroup, TrunkOptions,
+    Announcements, ApplicationRoute, Barring, DialPlan, Route, Routing, RoutingError, TrunkAddress,
+    TrunkGroup, TrunkOptions, TrunkRole,
 };
 use holdline_stir::StirOptions;
 use holdline_trace::TraceOptions;
@@ -58,7 +58,7 @@ use self::profile::{MAX_PROFILES, ProfileConfig};
 use self::protection::ProtectionConfig;
 use self::tenant::{DomainConfig, TenantConfig};
 use self::trunk::TrunkConfig;
-use crate::error::{USE_ROWS, see_reference};
+use crate::error::{USE_ROWS, invalid, see_reference};
 use crate::reader::{Table, keys, ty};
 
 /// Trunk state is gossiped, so the number of trunks is bounded.
@@ -73,6 +73,7 @@ const HALF_OPEN_MARGIN: Duration = Duration::from_secs(3);
 /// A validated cluster configuration. Names are unique, and references resolve to it or to rows.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SharedConfig {
+    pub country: Option<&'static DialPlan>,
     pub trunks: Vec<TrunkConfig>,
     pub groups: Vec<TrunkGroup>,
     pub routes: Vec<Route>,
@@ -101,6 +102,8 @@ pub struct SharedConfig {
     /// The limits of single tenants, trunks and logins, and `[[fraud_rule]]`.
     pub customers: CustomerLimits,
     pub decks: Vec<DeckConfig>,
+    /// The decks that no trunk, tenant or deck uses.
+    pub idle_decks: Vec<Name>,
     pub sinks: Vec<sink::SinkConfig>,
     pub webhooks: Vec<webhook::WebhookConfig>,
     /// `outbound.paused`. While it is set, there is no `push`, and `trace` has no collectors.
@@ -117,6 +120,11 @@ pub(crate) fn read(root: &Table<'_>) -> Option<SharedConfig> {
     let profile_names = root.names("profile");
     let origins = [&trunk_names[..], &[USERS][..]].concat();
     keys! { root:
+        /// The country in which customers dial and carriers deliver calls, such as `"DE"`. Its dial plan
+        /// turns their numbers into E.164 before routing, so write routes and lists of numbers with `+`. It
+        /// also gives the emergency numbers and the domestic premium ranges. A profile, a tenant or a
+        /// trunk can override it.
+        country: rules::country();
         /// Settings that many tenants share. A tenant inherits each key that it does not set itself,
         /// also within nested tables. A list is inherited only as a whole. See
         /// `docs/how-to/use-profiles.md`.
@@ -196,7 +204,9 @@ pub(crate) fn read(root: &Table<'_>) -> Option<SharedConfig> {
         /// `docs/how-to/backup-and-restore.md`.
         outbound: ty::table(outbound::read), or_default();
     }
-    let trunk = trunk::with_distinct_sources(root, trunk);
+    let mut tenant = tenant;
+    let mut trunk = trunk::with_distinct_sources(root, trunk);
+    tenant::inherit_dialing(country, &mut tenant, &mut trunk);
     let defaults = profile.iter().map(|(_, profile)| profile.trunk_stir()).collect::<Vec<_>>();
     stir::check(root, &stir, defaults.iter(), |index| format!("profile.{index}.trunk"));
     let signing = trunk.iter().map(|trunk| &trunk.policy.stir);
@@ -213,7 +223,8 @@ pub(crate) fn read(root: &Table<'_>) -> Option<SharedConfig> {
     // Many phones share an edge proxy's address, so it must not be limited as a single source.
     protection.allow.extend(&registrar.edge_proxies);
     let logins = protection.logins;
-    let mut config = SharedConfig {
+    let config = SharedConfig {
+        country,
         customers: fraud::limits(&tenant, &trunk, fraud_rule, logins, &call_api, billing),
         trunks: trunk,
         groups: trunk_group,
@@ -243,30 +254,36 @@ pub(crate) fn read(root: &Table<'_>) -> Option<SharedConfig> {
         trace,
         quotas: Quotas { limits: limits?, cdr_keep_ms: retention? },
         decks: deck,
+        idle_decks: Vec::new(),
         sinks: sink,
         webhooks: webhook,
         is_paused: outbound,
         costs: Vec::new(),
     };
-    if root.is_valid() {
-        config.costs = config.cost_reaches();
-        root.check("route", config.routing().map_err(see_reference))?;
-        route::warn_of_shadowed(root, &config.routes);
-        config.check(root);
-    }
-    if config.is_paused {
-        config.push = None;
-        config.trace.collectors.clear();
-    }
-    Some(config)
+    config.completed(root)
 }
 
 impl SharedConfig {
+    /// Adds what follows from several sections.
+    fn completed(mut self, root: &Table<'_>) -> Option<Self> {
+        if root.is_valid() {
+            self.costs = self.cost_reaches();
+            root.check("route", self.routing().map_err(see_reference))?;
+            route::warn_of_shadowed(root, &self.routes);
+            self.idle_decks = self.check_rating(root);
+            self.check(root);
+        }
+        if self.is_paused {
+            self.push = None;
+            self.trace.collectors.clear();
+        }
+        Some(self)
+    }
+
     /// Reports what is wrong only in the light of the whole document.
     fn check(&self, root: &Table<'_>) {
-        self.check_rating(root);
-        self.warn_of_dead_ends(root);
-        self.warn_of_local_emergency_numbers(root);
+        self.warn_of_missing_domains(root);
+        self.check_national_routes(root);
         let check = |key: &str, tenant: &str, policy: &holdline_routing::RecordingPolicy| {
             recording::check_recorder(root, key, tenant, policy, self.trunks.iter());
         };
@@ -291,12 +308,20 @@ impl SharedConfig {
         numbers.filter(|number| !number.ends_with('*') && !self.routes_emergency(number)).collect()
     }
 
-    /// Returns whether a route matches an emergency call to `number`, whatever the route's conditions.
-    /// Such calls skip the routes to applications.
+    /// Returns whether a route takes an emergency call to `number`, whatever the route's conditions. Such
+    /// calls skip the routes to applications, and take any to a carrier if none matches.
     #[must_use]
     pub fn routes_emergency(&self, number: &str) -> bool {
         let mut routes = self.routes.iter().filter(|route| route.application.is_none());
-        routes.any(|route| number.starts_with(&route.prefix))
+        routes.any(|route| number.starts_with(&route.prefix) || self.leads_to_carrier(route))
+    }
+
+    fn leads_to_carrier(&self, route: &Route) -> bool {
+        let groups = self.groups.iter().filter(|group| route.group.as_ref() == Some(&group.name));
+        let members = groups.flat_map(|group| &group.members).map(|member| &member.trunk);
+        let names: BTreeSet<&Name> = route.trunks.iter().chain(members).collect();
+        let mut carriers = self.trunks.iter().filter(|trunk| trunk.role == TrunkRole::Carrier);
+        carriers.any(|trunk| names.contains(&trunk.name))
     }
 
     /// Builds the routing table.
@@ -333,6 +358,7 @@ impl SharedConfig {
             common: self.recording.policy.clone(),
             tenants: policies.collect(),
         });
+        let routing = routing.with_country(self.country).barring_premium();
         Ok(routing.with_barrings(self.barrings.clone()).with_user_rules(user_rules))
     }
 
@@ -356,58 +382,28 @@ impl SharedConfig {
         sources
     }
 
-    /// Warns if number rules name a country outside North America, and no emergency number is set.
-    fn warn_of_local_emergency_numbers(&self, root: &Table<'_>) {
-        if !self.quotas.limits.emergency.is_empty()
-            || self.routes.iter().any(|route| route.emergency)
-        {
-            return;
-        }
-        let policies = self.trunks.iter().map(|trunk| &trunk.policy);
-        let rules = policies
-            .flat_map(|policy| [&policy.inbound, &policy.outbound])
-            .chain(self.tenants.iter().map(|tenant| &tenant.inbound))
-            .chain(self.routes.iter().map(|route| &route.rules));
-        let code = rules.flat_map(|rules| &rules.callee).find_map(|rule| match &rule.edit {
-            NumberEdit::Format(_, country) => Some(&country.code).filter(|code| *code != "1"),
-            NumberEdit::Splice { .. } | NumberEdit::Replace(_) => None,
-        });
-        if let Some(code) = code {
-            root.warn(format!(
-                "number rules are for country {code}, but only 112 and 911 are emergency numbers, so \
-                 a limit or a suspension can reject a call to any other: list your country's in \
-                 emergency.numbers, or only \"112\" if it has no other"
-            ));
+    /// Reports the routes for national or `00` numbers, which no call has once the country has read them.
+    fn check_national_routes(&self, root: &Table<'_>) {
+        let Some(country) = self.country else { return };
+        for (index, Route { prefix, emergency, .. }) in self.routes.iter().enumerate() {
+            let is_short_code =
+                *emergency || country.emergency_numbers().any(|number| number == prefix);
+            if prefix.starts_with('0') && !is_short_code {
+                let problem =
+                    format!("with `country`, numbers are in E.164, so none starts with {prefix}");
+                let fix = format!("write the prefix with +, such as +{}", country.code);
+                root.error(&format!("route.{index}.prefix"), invalid(problem, fix));
+            }
         }
     }
 
-    /// Warns of missing routes and domains, and of trunks and groups that no route uses.
-    fn warn_of_dead_ends(&self, root: &Table<'_>) {
-        let has_callees = !self.domains.is_empty() || !self.applications.is_empty();
-        if self.routes.is_empty() && !has_callees && !self.trunks.is_empty() {
-            root.warn("there is no [[route]]: every call will be rejected with 404".to_owned());
-        }
+    fn warn_of_missing_domains(&self, root: &Table<'_>) {
         for user in self.routes.iter().filter_map(|route| route.user.as_ref()) {
             if !self.domains.iter().any(|domain| domain.name == user.domain())
                 && !root.is_elsewhere("domain", user.domain())
             {
                 root.warn(format!("a route names user {user}, whose domain has no [[domain]]"));
             }
-        }
-        let routed = self.routes.iter().flat_map(|route| {
-            route.trunks.iter().chain(&route.group).chain(&route.portability_lookup)
-        });
-        let members =
-            self.groups.iter().flat_map(|group| &group.members).map(|member| &member.trunk);
-        let used: BTreeSet<_> = routed.chain(members).collect();
-        for TrunkConfig { name, sources, .. } in &self.trunks {
-            let sends_calls = sources.as_ref().is_none_or(|sources| !sources.is_empty());
-            if !sends_calls && !used.contains(name) {
-                root.warn(format!("no route uses trunk \"{name}\""));
-            }
-        }
-        for group in self.groups.iter().filter(|group| !used.contains(&group.name)) {
-            root.warn(format!("no route uses trunk group \"{}\"", group.name));
         }
     }
 }

@@ -156,6 +156,7 @@ impl TenantRow {
             !known.any(|trunk| trunk.name == *name && may_record(trunk, self.name.as_str()))
         });
         profile_differs
+            || old.country != new.country
             || loses_recorder
             || loses_stir
             || loses_application

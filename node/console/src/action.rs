@@ -67,7 +67,10 @@ impl ConsoleAction {
             Self::DeleteRecording(id) => {
                 api::delete_recording(id, &api::DeleteRecordingQuery { yes: true }).reading()
             }
-            Self::DisableTrunk(name) => api::disable_trunk(name, &Default::default()).reading(),
+            Self::DisableTrunk(name) => {
+                api::disable_trunk(name, &api::DisableQuery { yes: true, ..Default::default() })
+                    .reading()
+            }
             Self::EnableTrunk(name) => api::enable_trunk(name).reading(),
             Self::Refill(class) => {
                 api::reset_limits(&ResetQuery { class: Some(class.clone()) }).reading()
@@ -154,7 +157,9 @@ impl ConsoleAction {
             Self::Hold(_) => "Both parties hear silence until the call is resumed.",
             Self::ResumeCall(_) => "The parties hear each other again.",
             Self::DeleteRecording(_) => "Its audio and transcript are lost. This cannot be undone.",
-            Self::DisableTrunk(_) => "New calls to it and from it stop. Active calls continue.",
+            Self::DisableTrunk(_) => {
+                "New calls to it and from it stop, also emergency calls that have no other trunk. Active calls continue."
+            }
             Self::EnableTrunk(_) => "New calls to it and from it are accepted again.",
             Self::Refill(_) => "A full burst can pass immediately.",
             Self::LiftBan(_) => "All nodes accept its traffic again.",

@@ -27,6 +27,8 @@
 //! |---|---|
 //! | [`active_config`] | loads and activates each version of the cluster configuration |
 //! | [`alarms`] | raises and clears alarms |
+//! | `bans` | commits the manual bans that were made without a quorum |
+//! | `contested_addresses` | records who keeps an address that the host names of several tenants have |
 //! | `drain` | moves the slots away before a shutdown |
 //! | `error`, `problem` | the components' errors, and the API problems that they become |
 //! | `followers` | keeps the peer list, the load report and the revocation list current |
@@ -46,10 +48,12 @@ mod access;
 pub mod active_config;
 pub mod alarms;
 mod audit_trail;
+mod bans;
 mod calls;
 mod cdr_purge;
 mod components;
 mod configuration;
+mod contested_addresses;
 mod decks;
 mod diagnostics;
 mod drain;

@@ -62,8 +62,8 @@ pub(crate) fn serve(
         Ok(outbox.states(FeedKind::Sink))
     });
     forwarder.serve(&switch.protection, |protection, _, GetQuotaUsage(tenant)| async move {
-        let usage = protection.quotas.of(&tenant).map(|quota| quota.usage(protection.clock.now()));
-        Ok(usage.map(|usage| QuotaView {
+        let usage = protection.quotas.of(&tenant).usage(protection.clock.now());
+        Ok(Some(QuotaView {
             max_commits_per_second: usage.rate.get(),
             commits_per_second: usage.commits_per_second,
             call_bytes: usage.bytes as u64,

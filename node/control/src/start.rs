@@ -97,6 +97,9 @@ pub fn start(
     }));
     let findings = Arc::clone(&control.health.recording_copies);
     runtime.spawn(control.membership.recordings.clone().run(findings));
+    let findings = Arc::clone(&control.health.contested);
+    runtime.spawn(crate::contested_addresses::run(replica.clone(), switch.clone(), findings));
+    runtime.spawn(crate::bans::run(replica.clone(), Arc::clone(&switch.protection)));
     runtime.spawn(cdrs::run(CdrMaintenance {
         raft: raft.clone(),
         state: replica.state.clone(),
@@ -288,6 +291,7 @@ fn health_monitor(parts: &ControlParts, cluster: Arc<ClusterMonitor>) -> HealthM
         customers: parking_lot::Mutex::default(),
         undeleted: Arc::default(),
         recording_copies: Arc::default(),
+        contested: Arc::default(),
     }
 }
 

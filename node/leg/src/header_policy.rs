@@ -152,6 +152,29 @@ pub(crate) fn is_extension(header: &Header<'_>) -> bool {
     header.name == HeaderName::Other && verdict(header) == HeaderRule::Pass
 }
 
+/// The headers in IANA's registry that have neither a [`HeaderName`] nor a rule.
+const REGISTERED: &[&str] = &[
+    "Accept-Resource-Priority",
+    "AlertMsg-Error",
+    "Content-*",
+    "Feature-Caps",
+    "Geolocation-*",
+    "Info-Package",
+    "Max-Breadth",
+    "Recv-Info",
+    "Refer-*",
+    "SIP-*",
+    "Session-ID",
+    "Suppress-If-Match",
+    "User-to-User",
+];
+
+/// Returns whether a header is an invention of its sender.
+#[must_use]
+pub fn is_private(header: &Header<'_>) -> bool {
+    is_extension(header) && !REGISTERED.iter().any(|name| is_named(header.raw_name, name))
+}
+
 /// The status whose response must include Allow (RFC 3261 section 21.4.6).
 pub(crate) const NOT_ALLOWED: u16 = 405;
 
@@ -460,6 +483,16 @@ pub fn filter_headers(
         | HeaderRule::Warning
         | HeaderRule::Stop => true,
     };
+    retain_headers(message, new_body, is_allowed)
+}
+
+/// Returns a message with only some of its headers, and with another body if there is one. Returns `None` if
+/// the result does not parse.
+pub fn retain_headers(
+    message: Message,
+    new_body: Option<Vec<u8>>,
+    is_allowed: impl Fn(&Header<'_>) -> bool,
+) -> Option<Message> {
     if new_body.is_none() && message.headers().all(|header| is_allowed(&header)) {
         return Some(message);
     }

@@ -44,9 +44,9 @@ pub use routing::{Forward, InboundDecks, is_extension, with_portability};
 pub use routing::{RateDeck, SaleRequest, SellDeck, SellPolicy, SellTerms, UnpricedPolicy};
 pub use routing::{Sources, TenantDomain, TenantRoutes};
 pub use rules::{
-    Barring, CallOrigin, Conditions, Country, HeaderAction, Hosts, NumberEdit, NumberFormat,
-    NumberRule, NumberSet, Replacement, RuleError, RuleStage, Rules, Schedule, Steps, TimeWindow,
-    is_dialable, parse_time,
+    Barring, CallOrigin, Conditions, Country, DialPlan, HeaderAction, Hosts, NumberEdit,
+    NumberFormat, NumberRule, NumberSet, Replacement, RuleError, RuleStage, Rules, Schedule, Steps,
+    TimeWindow, is_dialable, parse_time,
 };
 pub use rules::{RouteBy, RoutedNumbers, UserDestination};
 pub use sender::{Certificates, NoCertificates, Sender};

@@ -11,8 +11,8 @@ pub trait Names: fmt::Debug + Send + Sync {
     /// Returns the last result for a host, or `None` if it is unresolved or has no addresses.
     fn location(&self, host: &LocateRequest) -> Option<Arc<Location>>;
 
-    /// Returns the host names of trunks whose [`Names::location`] has `ip`, which is canonical. Other
-    /// hosts may be included. This is called for each message, and must not scan all names.
+    /// Returns the host names of trunks whose [`Names::location`] has `ip`, which is canonical, in the
+    /// order in which they got it. Other hosts may be included. This is called for each message, and must not scan all names.
     fn hosts_at(&self, ip: IpAddr) -> Vec<LocateRequest>;
 
     /// Returns `false` if a lookup would add to what [`Names::location`] knows.

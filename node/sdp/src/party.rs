@@ -3,8 +3,11 @@
 use std::net::IpAddr;
 
 use bytes::Bytes;
-use holdline_model::media::{LegMedia, SrtpMode};
-use holdline_model::{CallRecord, Controller, Flow, LegId, Sdp, Target, Transport};
+use holdline_model::media::{Latching, LegMedia, SrtpMode};
+use holdline_model::{
+    CallRecord, ChargedParty, Controller, Flow, LegId, Sdp, Target, TransferKind, Transport,
+    TrunkAttempt,
+};
 
 /// Returns the latest SDP that a leg's peer has sent, whether or not it is in effect. It is empty if there
 /// is none. It shows whether a call needs the relay, and how many ports.
@@ -73,6 +76,30 @@ impl Party<'_> {
         match self.media.policy.srtp {
             SrtpMode::Off if self.is_browser() => SrtpMode::Optional,
             mode => mode,
+        }
+    }
+
+    /// Returns how the peer's media is followed. Without SRTP, whoever has received a stream can continue it
+    /// from elsewhere, so it no longer roams once such a party has left the call.
+    pub(crate) fn latching(&self) -> Latching {
+        let record = self.record;
+        let has_replaced = |party: &ChargedParty| {
+            party.answer.is_some()
+                && (!party.is_active || party.charge.kind == TransferKind::Transfer)
+        };
+        let has_left_trunk = || {
+            let mut earlier = record.targets.iter().take(record.attempt.into()).zip(0..);
+            earlier.any(|(target, index)| {
+                let has_rung =
+                    |attempt: &TrunkAttempt| attempt.target == index && attempt.rang_ms.is_some();
+                target.user.is_none() && record.attempts.iter().any(has_rung)
+            })
+        };
+        match self.media.policy.latching {
+            Latching::Roaming if record.charged().iter().any(has_replaced) || has_left_trunk() => {
+                Latching::Nat
+            }
+            latching => latching,
         }
     }
 

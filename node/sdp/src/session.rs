@@ -330,7 +330,7 @@ impl<'a> Peer<'a> {
             remote_rtcp: None,
             rtcp_mux: transport.is_some_and(|transport| transport.rtcp_mux),
             sources: Vec::new(),
-            latching: self.party.media.policy.latching,
+            latching: self.party.latching(),
             flow,
             networks,
             ice: has_ice.then(|| keys.ice(anchor)),

@@ -82,7 +82,7 @@ pub fn open_engine(directory: &Path, config: &Config) -> Result<OpenedEngine, No
     let keys = Keyring::open(directory, &config.storage.keys, !db.exists(), random)?;
     let keys = Arc::new(match keys {
         Some(keys) => keys,
-        None => Keyring::for_sdes_keys(default_key(directory, config)?, nonce),
+        None => Keyring::for_calls(default_key(directory, config)?, nonce),
     });
     let rocks = RocksEngine::open(&db, &config.storage.rocksdb).map_err(DataDirError::from)?;
     let (space, least) = (Space::of(directory), config.storage.watermarks.release_bytes());
@@ -122,7 +122,7 @@ pub fn open_engine_read_only(config: &Config) -> Result<Arc<dyn Engine>, NodeErr
             if stored.is_some_and(|id| id != u64::from(u32::from_be_bytes(key.id().0))) {
                 return Err(NodeError::ClusterKey { path: directory.clone() });
             }
-            Keyring::for_sdes_keys(key, nonce)
+            Keyring::for_calls(key, nonce)
         }
     };
     let rocks = RocksEngine::open_read_only(&directory.join("db"), &config.storage.rocksdb);

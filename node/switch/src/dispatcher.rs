@@ -48,7 +48,7 @@ use crate::pulse::Pulse;
 use crate::report::dropped;
 use crate::shard::ToShard;
 use crate::trunks::{ToTrunks, TrunkSender};
-use crate::{SharedTable, report, shard_of, unanswered};
+use crate::{SharedTable, isolated, report, shard_of, unanswered};
 
 /// The dispatcher task.
 #[derive(Debug)]
@@ -69,6 +69,7 @@ pub(crate) struct Dispatcher {
     pub(crate) raft: RaftHandle,
     pub(crate) lease: Lease,
     pub(crate) invites: Mutex<RecentInvites>,
+    pub(crate) isolated: isolated::Entrance,
     pub(crate) rejected: Arc<crate::stats::rejected::RejectedCalls>,
 }
 
@@ -229,6 +230,9 @@ impl Dispatcher {
             return;
         };
         let slot = call.call.slot;
+        if slot == isolated::SLOT {
+            return self.isolated.pass(Input::Unsent { message });
+        }
         match table.ownership(slot).map(|ownership| ownership.owner) {
             Some(owner) if owner == self.me => {
                 self.to_shard(shard_of(slot, self.shards.len()), Input::Unsent { message });
@@ -246,7 +250,10 @@ impl Dispatcher {
     /// INVITE's recipient knows its branch.
     fn undelivered(&self, undelivered: &Datagram) {
         let Some(branch) = quoted_invite(&undelivered.bytes) else { return };
-        if let Some(shard) = self.shard_for(&self.table.load(), branch) {
+        let call = CallIdentifier::from_branch(branch.as_bytes());
+        if call.is_some_and(|call| call.call.slot == isolated::SLOT) {
+            self.isolated.pass(Input::Unreachable { branch: branch.to_owned() });
+        } else if let Some(shard) = self.shard_for(&self.table.load(), branch) {
             self.to_shard(shard, Input::Unreachable { branch: branch.to_owned() });
         }
     }
@@ -337,6 +344,9 @@ impl Dispatcher {
                 return;
             }
         };
+        if slot == isolated::SLOT || (hops == 0 && self.is_isolated(table, flow, &message)) {
+            return self.isolated.pass(Input::Sip { flow, message, slot: isolated::SLOT });
+        }
         let owner = table.ownership(slot).map(|ownership| ownership.owner);
         let next = self.track(table, flow, &message, hops).or(owner);
         if hops == 0 && is_initial(&message, &Method::Invite) {
@@ -364,6 +374,22 @@ impl Dispatcher {
             Some(node) => self.egress.to_owner(node, flow, &message, hops),
             None => dropped("unknown_slot"),
         }
+    }
+
+    /// Returns whether a message starts or cancels an emergency call that this node connects by itself.
+    fn is_isolated(&self, table: &SlotTable, flow: Flow, message: &Message) -> bool {
+        if !is_initial(message, &Method::Invite) && !is_initial(message, &Method::Cancel) {
+            return false;
+        }
+        let is_cut_off = || {
+            !self.lease.is_valid(self.protection.clock.monotonic()) && self.is_cut_off(table, flow)
+        };
+        self.isolated.claim(
+            self.egress.uptime(),
+            message,
+            &self.protection.routing.load(),
+            is_cut_off,
+        )
     }
 
     /// Tracks a message for redelivery if this node has read it from a connection, or holds that

@@ -5,6 +5,7 @@
 //! | `start` | creates the components and starts their tasks: see [`Switch`] | none |
 //! | `dispatcher` | parses each message once and passes it to a shard or to the slot's owner | one |
 //! | `cut_off` | decides which INVITEs get 503 from a node without a quorum | none |
+//! | `isolated` | connects emergency calls without a quorum, and commits their CDRs later | two |
 //! | [`protect`] | per-source rate limits, bans, overload control and the disk guard | four |
 //! | [`shard`] | runs one [`holdline_call::CallEngine`] and executes its outputs; queues its messages during a lapse or a takeover | one each |
 //! | [`directory`] | reads users and bindings for the engines | none |
@@ -52,6 +53,7 @@ mod dispatcher;
 mod egress;
 mod flows;
 mod gaps;
+mod isolated;
 mod keepalives;
 mod logins;
 mod lookups;

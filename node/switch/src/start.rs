@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 
-use holdline_call::{CallCapacity, CallEngine, Directory};
+use holdline_call::{CallCapacity, CallEngine, Directory, Input};
 use holdline_cluster::forward::Forwarder;
 use holdline_cluster::gossip::Gossip;
 use holdline_model::{Millis, Name, NodeUp};
@@ -29,6 +29,7 @@ use crate::directory::StateDirectory;
 use crate::dispatcher::{self, Dispatcher, Sources};
 use crate::egress::Egress;
 use crate::flows::FlowLookup;
+use crate::isolated::{self, IsolatedCalls};
 use crate::keepalives::KeepaliveSender;
 use crate::logins::LoginCounter;
 use crate::lookups::PendingLookups;
@@ -101,6 +102,7 @@ pub struct Switch {
     recorder: Arc<Recorder>,
     rejected: Arc<RejectedCalls>,
     to_registrations: mpsc::Sender<ToRegistrations>,
+    to_isolated: mpsc::Sender<Input>,
     raft: RaftHandle,
     node: holdline_model::NodeId,
     /// Whether this node has run in the cluster before.
@@ -142,6 +144,7 @@ impl Switch {
         let (push, refreshes) = PushSender::new(parts.config.clone(), runtime.clock.clone());
         runtime.spawn(refreshes);
         let (to_registrations, responses) = mpsc::channel(registrations::QUEUE);
+        let (to_isolated, isolated_inputs) = mpsc::channel(isolated::QUEUE);
         let auth_tokens = AuthTokens::new(runtime, parts.raft.clone());
         let applications = Applications::new(
             parts.config.clone(),
@@ -179,13 +182,14 @@ impl Switch {
             recorder,
             applications: Arc::new(applications),
             to_registrations,
+            to_isolated,
             fill,
             progress,
             trunks: channels.view.clone(),
             to_trunks: channels.sender.clone(),
         };
         switch.install(&active);
-        let trunk_calls = switch.start_shards(runtime, parts, &active, inputs)?;
+        let trunk_calls = switch.start_shards(runtime, parts, &active, inputs, isolated_inputs)?;
         switch.start_trunk_monitor(runtime, parts, &active, channels, trunk_calls)?;
         switch.start_registrations(runtime, responses)?;
         switch.start_reconciler(runtime, parts, publish_progress);
@@ -213,6 +217,7 @@ impl Switch {
             lease: self.raft.lease(),
             rejected: Arc::clone(&self.rejected),
             invites: RecentInvites::new(self.egress.uptime(), self.is_restart).into(),
+            isolated: isolated::Entrance::new(self.to_isolated.clone()),
         };
         let dispatching = dispatcher::run(dispatcher, sources, runtime.halt.clone());
         runtime.tasks.spawn(holdline_metrics::DISPATCHER_CPU.measure(dispatching));
@@ -270,6 +275,7 @@ impl Switch {
         parts: &SwitchParts,
         active: &ActiveConfig,
         inputs: Vec<mpsc::Receiver<ToShard>>,
+        isolated_inputs: mpsc::Receiver<Input>,
     ) -> Result<TrunkCalls, getrandom::Error> {
         let raft = &parts.raft;
         let capacity = Arc::new(CallCapacity::new(runtime.config.sip.capacity));
@@ -282,21 +288,25 @@ impl Switch {
             raft: raft.clone(),
             logins: Some(logins),
         });
+        let new_engine = || -> Result<CallEngine, getrandom::Error> {
+            let options = runtime.config.call_options(&active.shared);
+            let registrar = active.shared.registrar.clone();
+            Ok(CallEngine::new(options, Arc::clone(&active.routing), seed()?)
+                .with_registrar(registrar, parts.nonce_key.clone(), Arc::clone(&directory))
+                .with_emergency_rate(self.protection.clone())
+                .with_allowance(self.protection.clone())
+                .with_certificates(Arc::new(Network(parts.ports.clone())))
+                .with_names(Arc::new(KnownNames(parts.locator.clone()))))
+        };
+        self.start_isolated(runtime, new_engine()?, isolated_inputs);
         let mut trunk_calls = TrunkCalls::new();
         let gauges = self.calls.iter().zip(&self.oldest_proposals);
         for (index, (inputs, (calls, oldest_proposal))) in
             inputs.into_iter().zip(gauges).enumerate()
         {
-            let options = runtime.config.call_options(&active.shared);
-            let registrar = active.shared.registrar.clone();
-            let mut engine = CallEngine::new(options, Arc::clone(&active.routing), seed()?)
-                .with_registrar(registrar, parts.nonce_key.clone(), Arc::clone(&directory))
-                .with_emergency_rate(self.protection.clone())
+            let mut engine = new_engine()?
                 .with_shared_capacity(Arc::clone(&capacity))
-                .with_quotas(Arc::clone(&self.protection.quotas))
-                .with_allowance(self.protection.clone())
-                .with_certificates(Arc::new(Network(parts.ports.clone())))
-                .with_names(Arc::new(KnownNames(parts.locator.clone())));
+                .with_quotas(Arc::clone(&self.protection.quotas));
             engine.set_stir(active.stir.clone());
             if let Some(media) = &parts.media {
                 engine.set_media(media.settings.clone());
@@ -332,6 +342,24 @@ impl Switch {
             runtime.tasks.spawn(shard::run(shard, runtime.halt.clone()));
         }
         Ok(trunk_calls)
+    }
+
+    fn start_isolated(
+        &self,
+        runtime: &NodeRuntime,
+        engine: CallEngine,
+        inputs: mpsc::Receiver<Input>,
+    ) {
+        let (cdrs, ended) = mpsc::channel(isolated::QUEUE);
+        let clock = runtime.clock.clone();
+        let calls = IsolatedCalls::new(engine, self.egress.clone(), self.raft.clone(), clock, cdrs);
+        runtime.spawn(calls.run(inputs));
+        runtime.spawn(isolated::commit_cdrs(
+            self.node,
+            self.raft.clone(),
+            runtime.tasks.clone(),
+            ended,
+        ));
     }
 
     fn start_trunk_monitor(

@@ -283,7 +283,7 @@ const fn template(reason: EndReason) -> (Blame, &'static str, &'static str) {
             Configuration,
             "the caller may not use this caller ID",
             "give its tenant the number, or set `inbound.caller_ids` or `inbound.default_caller_id`; \
-             with `inbound.verify_forwarding`, a forward needs an active call from that caller",
+             a forward needs an own number in Diversion, or an active call from that caller",
         ),
         EndReason::NoTrunkForCallerId => {
             (Configuration, "no trunk of the route may present this caller ID", TEST_ROUTE)
@@ -379,8 +379,8 @@ const fn template(reason: EndReason) -> (Blame, &'static str, &'static str) {
             Caller,
             "the device named a user or a number that is not its own, or sent another user's \
              credentials",
-            "correct its caller ID (From) or its login; with `inbound.verify_forwarding`, a forward \
-             needs an active call from that caller",
+            "correct its caller ID (From) or its login; a forward needs an own number in Diversion, or an \
+             active call from that caller",
         ),
         EndReason::UnknownUser => {
             (Caller, "the called user does not exist", "see `holdline user list`")
@@ -497,8 +497,8 @@ mod tests {
     fn a_reason_with_two_causes_has_advice_for_both() {
         for (reason, causes) in [
             (EndReason::OtherUser, ["From", "login"]),
-            (EndReason::OtherUser, ["From", "verify_forwarding"]),
-            (EndReason::CallerIdNotAllowed, ["caller_ids", "verify_forwarding"]),
+            (EndReason::OtherUser, ["From", "Diversion"]),
+            (EndReason::CallerIdNotAllowed, ["caller_ids", "Diversion"]),
             (EndReason::NoMediaPorts, ["port range", "tenant's share"]),
             (EndReason::NoRoute, ["not one of ours", "for a customer's call, add a route"]),
         ] {

@@ -101,7 +101,7 @@ impl AdmittedCall {
     pub fn new(call: CallId, admit: &Admit) -> Self {
         Self {
             call,
-            tenant: admit.tenant.clone(),
+            tenant: admit.owner().clone(),
             trunk: if admit.is_placed() { API.into() } else { admit.trunk.clone() },
             call_id: admit.call_id.as_str().into(),
             from_tag: admit.from_tag.clone(),
@@ -145,7 +145,7 @@ impl From<&CallRecord> for RecoveredCall {
         let admission = &record.admission;
         let admitted = AdmittedCall {
             call: record.call,
-            tenant: admission.tenant.clone(),
+            tenant: record.tenant().clone(),
             trunk: if record.is_placed() { API.into() } else { admission.trunk.clone() },
             call_id: admission.call_id.as_str().into(),
             from_tag: admission.from_tag.clone(),
@@ -176,7 +176,7 @@ impl TraceEvent {
 }
 
 fn decision(terms: Option<&CallTerms>) -> RouteDecision {
-    terms.map(|terms| terms.decision.clone()).unwrap_or_default()
+    terms.map(CallTerms::decision_for_owner).unwrap_or_default()
 }
 
 fn target_addresses(targets: &[Target]) -> Vec<(Name, SocketAddr)> {

@@ -158,7 +158,8 @@ impl CallSummary {
 
     pub(crate) fn contains(&self, number: &PersonalNumber) -> bool {
         let detail = self.rejection.as_deref();
-        self.texts().chain(detail).any(|text| number.is_in_field(text))
+        number.is_sought_in(self.tenant.as_deref().unwrap_or_default())
+            && self.texts().chain(detail).any(|text| number.is_in_field(text))
     }
 
     fn ids(&self) -> impl Iterator<Item = CallId> {

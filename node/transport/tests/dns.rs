@@ -175,7 +175,7 @@ async fn a_host_of_a_row_bypasses_the_cache_and_is_found_by_its_current_address(
         assert!(ttl > Duration::ZERO && !locator.is_fresh(&request, Duration::ZERO));
         assert!(locator.row_hosts().set(&request, &outcome));
         assert_eq!(locator.last(&request), Some(outcome));
-        assert_eq!(locator.row_hosts().at(address), std::slice::from_ref(&request));
+        assert_eq!(locator.hosts_at(address), std::slice::from_ref(&request));
     }
     assert!(locator.row_hosts().at(old).is_empty());
     locator.row_hosts().remove(&request);

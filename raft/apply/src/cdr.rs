@@ -191,7 +191,7 @@ pub(crate) fn compose(
     Cdr {
         id: CdrId { index: position.index, position: position.position },
         call: record.call,
-        tenant: admission.tenant.clone(),
+        tenant: record.tenant().clone(),
         trunk_in: admission.trunk.clone(),
         trunk_out: callee.and_then(|leg| record.trunk_of(leg)).cloned(),
         from: admission.from.clone(),
@@ -210,7 +210,7 @@ pub(crate) fn compose(
         takeovers: takeovers(slot, record.admit_epoch),
         relocation: record.relocation(),
         owners: owners_since(record, slot, record.admit_epoch),
-        decision: decision.cloned(),
+        decision: record.terms().map(holdline_model::CallTerms::decision_for_owner),
         pop: admission.demand.pop.clone(),
         attempts: record.attempts.iter().filter(is_own).cloned().collect(),
         details: CdrDetails {

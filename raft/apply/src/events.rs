@@ -130,7 +130,7 @@ impl<'a> Events<'a> {
         if !is_call_wanted(state, record)? {
             return Ok(());
         }
-        let own = outcome.price.filter(|_| record.admission.tenant == *tenant_of(record));
+        let own = outcome.price.filter(|_| record.tenant() == tenant_of(record));
         let total = own.into_iter().chain(parties).reduce(|a, b| (a.0 + b.0, a.1.or(b.1)));
         let concealed =
             record.program.as_ref().and_then(|program| program.concealed_failure(&outcome.cause));
@@ -428,7 +428,7 @@ fn is_call_wanted<S: LimitState>(state: &mut S, record: &CallRecord) -> Result<b
 }
 
 fn tenant_of(record: &CallRecord) -> &Name {
-    record.program.as_ref().map_or(&record.admission.tenant, |program| &program.tenant)
+    record.program.as_ref().map_or(record.tenant(), |program| &program.tenant)
 }
 
 /// Returns whether a party that has joined was asked for by a transfer, and not by a `Dial`.

@@ -106,7 +106,7 @@ mod tests {
     use holdline_model::access::AccessRole;
 
     use super::*;
-    use crate::testing::MapState;
+    use crate::memory::MapState;
 
     /// The keys from this one on belong to another tenant.
     const OTHER: u64 = 1 << 32;

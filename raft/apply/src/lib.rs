@@ -39,6 +39,7 @@ mod end;
 mod events;
 mod idempotency;
 mod interim;
+mod isolated;
 mod late;
 mod limits;
 mod location;
@@ -62,8 +63,7 @@ mod streams;
 mod tenant;
 mod trunk_registration;
 
-#[cfg(any(test, feature = "testing"))]
-pub mod testing;
+pub mod memory;
 #[cfg(test)]
 mod tests;
 
@@ -137,6 +137,11 @@ pub fn apply<S: LimitState>(
         Command::Conference(command) => conference::apply(state, position, command, actions)?,
         Command::Deck(command) => deck::apply(state, position, command, actions)?,
         Command::Ban(ban) => ban::apply(state, position, **ban)?,
+        Command::IsolatedCdr(node, cdr) => isolated::apply(state, position, *node, cdr)?,
+        Command::AddressHolders(holders) => {
+            state.put_keyed(&[], &**holders)?;
+            Ok(Reply::At(position.index))
+        }
         Command::ReplicaCheck(command) => replica_check::apply(state, position, command, actions)?,
     };
     Ok(outcome.unwrap_or_else(Reply::Rejected))

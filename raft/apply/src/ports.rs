@@ -91,11 +91,14 @@ fn assigned<S: LimitState>(
     let is_emergency = record.admission.demand.is_emergency;
     // The calls of a lost anchor were within their quota, and must keep their audio.
     let has_moved = proposed.moves > u32::from(proposed.began_direct);
+    let is_nobodys = proposed.tenant.is_empty()
+        || (proposed.tenant.as_str() == DEFAULT_TENANT
+            && state.format()? < holdline_model::Format::V2);
     let request = PortRequest {
         range,
         may_use_reserve: is_emergency || !is_new,
-        // Announcements are free, so even the operator's own leave ports to calls.
-        has_quota: (proposed.tenant.as_str() != DEFAULT_TENANT || record.is_unroutable())
+        // Announcements are free, so even those of no tenant leave ports to calls.
+        has_quota: (!is_nobodys || record.is_unroutable())
             && !ignores_quota
             && !is_emergency
             && (is_new || !has_moved),

@@ -17,7 +17,7 @@ use crate::{RaftHandle, clock, offload};
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// This bounds how long an erased number stays in the log and in the snapshot.
-const MAX_AGE_MS: u64 = 24 * 3_600_000;
+const MAX_AGE_MS: u64 = 48 * 60_000;
 
 /// The log is purged in steps of this fraction of a bound.
 const STEPS: u64 = 16;
@@ -133,10 +133,10 @@ fn measure(entries: &[(u64, Bytes)]) -> Option<(LogSegment, Option<Millis>)> {
 mod tests {
     use super::*;
 
-    const HOUR_MS: u64 = 3_600_000;
+    const TICK_MS: u64 = MAX_AGE_MS / 24;
 
-    fn push(log: &mut LogSegments, last: u64, bytes: u64, hour: Option<u64>, now: Instant) {
-        let time = hour.map(|hour| Millis(hour * HOUR_MS));
+    fn push(log: &mut LogSegments, last: u64, bytes: u64, tick: Option<u64>, now: Instant) {
+        let time = tick.map(|tick| Millis(tick * TICK_MS));
         log.push(LogSegment { last, bytes, began: time }, time, now);
     }
 
@@ -153,16 +153,17 @@ mod tests {
     }
 
     #[test]
-    fn entries_expire_after_a_day_even_if_no_further_one_follows() {
+    fn entries_expire_within_an_hour_even_if_no_further_one_follows() {
+        const { assert!(MAX_AGE_MS + MAX_AGE_MS / STEPS < 3_600_000) };
         let now = clock::now();
-        let after = |hours: u64| now + Duration::from_millis(hours * HOUR_MS);
+        let after = |ticks: u64| now + Duration::from_millis(ticks * TICK_MS);
         let mut log = LogSegments::new(1 << 30);
         push(&mut log, 1, 10, None, now);
         assert_eq!(log.excess(after(100)), None, "the entries that form a cluster have no time");
-        for (index, hour) in [(2, 100), (3, 101), (4, 110), (5, 120)] {
-            push(&mut log, index, 10, Some(hour), now);
+        for (index, tick) in [(2, 100), (3, 101), (4, 110), (5, 120)] {
+            push(&mut log, index, 10, Some(tick), now);
         }
-        let excess = [4, 5, 15, 25].map(|hours| log.excess(after(hours)));
+        let excess = [4, 5, 15, 25].map(|ticks| log.excess(after(ticks)));
         assert_eq!(excess, [None, Some(3), Some(4), Some(5)]);
     }
 }

@@ -145,6 +145,10 @@ pub enum Keyspace {
     ReplicaChecks = 170,
     /// [`crate::ban::ManualBans`], under the empty key.
     ManualBans = 171,
+    /// [`crate::isolated::IsolatedCdrs`], by node.
+    IsolatedCdrs = 172,
+    /// [`crate::holders::AddressHolders`], under the empty key.
+    AddressHolders = 173,
 }
 
 /// The result of a scan: records with their keys.

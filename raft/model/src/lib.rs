@@ -23,6 +23,8 @@ pub mod deck;
 pub mod delivery;
 pub mod duration;
 pub mod event;
+pub mod holders;
+pub mod isolated;
 mod keyed;
 pub mod limit;
 pub mod limits;
@@ -40,6 +42,7 @@ mod standalone;
 mod state;
 pub mod stream;
 pub mod tenant;
+mod url;
 mod wait;
 
 pub use aor::{Aor, InvalidAor};
@@ -64,4 +67,5 @@ pub use standalone::{
     SubscriptionEnd, SubscriptionState, Watch, WatchedDialog, WatchedState,
 };
 pub use state::{ExpiredCall, State};
+pub use url::url_origin;
 pub use wait::{WaitQueue, WaitReport};

@@ -13,7 +13,7 @@ use crate::conference::{Conference, ConferenceId};
 use crate::event::{Event, EventBody};
 use crate::record::user_of;
 use crate::recording::{Manifest, RecordingId};
-use crate::{Aor, CallRecord, Cdr, CdrId, Keyed, Keyspace, Millis, Target};
+use crate::{Aor, CallRecord, Cdr, CdrId, Keyed, Keyspace, Millis, Name, Target};
 
 /// A phone number, which matches its usual notations.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -22,6 +22,9 @@ pub struct PersonalNumber {
     digits: String,
     /// Whether the number was given with `+` or `00`, so that it starts with a country code.
     is_international: bool,
+    /// The only tenant whose records it matches.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    tenant: Option<Name>,
 }
 
 /// The text is not a valid [`PersonalNumber`]. The message omits it, because errors are logged.
@@ -51,11 +54,33 @@ impl FromStr for PersonalNumber {
         let digits = number.plain_digits();
         let digits = if is_international { digits.and(number.digits()) } else { digits };
         let digits = digits.filter(|digits| (3..=20).contains(&digits.len()));
-        Ok(Self { digits: digits.ok_or(InvalidPersonalNumber)?.to_owned(), is_international })
+        Ok(Self {
+            digits: digits.ok_or(InvalidPersonalNumber)?.to_owned(),
+            is_international,
+            tenant: None,
+        })
     }
 }
 
 impl PersonalNumber {
+    /// Restricts the number to the records of a tenant.
+    #[must_use]
+    pub fn within(self, tenant: Option<Name>) -> Self {
+        Self { tenant, ..self }
+    }
+
+    /// Returns whether the number is an extension or a short code, which is another person's in each tenant.
+    #[must_use]
+    pub const fn needs_tenant(&self) -> bool {
+        self.tenant.is_none() && !self.is_international && self.digits.len() < MIN_DIGITS_IN_TEXT
+    }
+
+    /// Returns whether the number is searched for in the records of a tenant.
+    #[must_use]
+    pub fn is_sought_in(&self, tenant: &str) -> bool {
+        self.tenant.as_ref().is_none_or(|own| own.as_str() == tenant)
+    }
+
     /// Returns whether a number or URI names this number or contains it.
     #[must_use]
     pub fn is_in_field(&self, field: &str) -> bool {
@@ -79,6 +104,9 @@ impl PersonalNumber {
     /// Returns the erasure that removes the number from a CDR, or `None` if it does not contain it.
     #[must_use]
     pub fn find_in(&self, cdr: &Cdr) -> Option<CdrErasure> {
+        if !self.is_sought_in(&cdr.tenant) {
+            return None;
+        }
         let found = CdrField::ALL
             .map(|field| field.of(cdr).map_or(Match::None, |text| self.in_field(text)));
         let mut fields = 0;
@@ -103,6 +131,9 @@ impl PersonalNumber {
     /// Returns whether an active call or a tombstone contains the number in any place.
     #[must_use]
     pub fn is_in_call(&self, call: &CallRecord) -> bool {
+        if !self.is_sought_in(call.tenant()) {
+            return false;
+        }
         let parties = call.charged().iter().map(|party| party.charge.to.as_str());
         let own = [call.admission.from.as_str(), call.admission.to.as_str()];
         let diverted = call.admission.presentation.diverted_by.as_deref();
@@ -126,20 +157,26 @@ impl PersonalNumber {
     #[must_use]
     pub fn is_in_recording(&self, manifest: &Manifest) -> bool {
         let texts = format!("{:?} {:?}", manifest.transcript, manifest.recording.settings);
-        manifest.parties.iter().any(|party| self.is_in_field(party))
-            || self.is_spelled_in(texts.as_bytes())
+        self.is_sought_in(&manifest.recording.tenant)
+            && (manifest.parties.iter().any(|party| self.is_in_field(party))
+                || self.is_spelled_in(texts.as_bytes()))
     }
 
     /// Returns whether the name of an ended conference contains the number. That of an active one is
     /// also in its participants' calls.
     #[must_use]
     pub fn is_in_conference(&self, conference: &Conference) -> bool {
-        conference.end.is_some() && self.is_in_field(&conference.settings.name)
+        conference.end.is_some()
+            && self.is_sought_in(&conference.tenant)
+            && self.is_in_field(&conference.settings.name)
     }
 
     /// Returns whether an event contains the number.
     #[must_use]
     pub fn is_in_event(&self, event: &Event) -> bool {
+        if !self.is_sought_in(event.tenant.as_deref().unwrap_or_default()) {
+            return false;
+        }
         match &event.body {
             EventBody::Call(call) => {
                 let metadata = call.metadata.iter().flat_map(|(key, value)| [key, value]);

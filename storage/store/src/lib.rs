@@ -45,7 +45,7 @@ pub use snapshot::{SnapshotError, SnapshotFile, SnapshotHeader, SnapshotReceiver
 pub use state::StateStore;
 pub use tables::{
     AuditSpool, CallCounts, CallPage, CdrBatch, CdrBatchError, CdrLoadError, CdrPage, CdrQuery,
-    CdrRange, CdrReadError, CheckedCdrBatch, IndexBacklog, IndexState, OldestCdrs, PurgedSpace,
-    RecordingPage, RecordingQuery, RollupTable, StateBatch, StateError, StateReader,
-    UnrelatedCluster,
+    CdrRange, CdrReadError, CdrSpool, CheckedCdrBatch, IndexBacklog, IndexState, OldestCdrs,
+    PurgedSpace, RecordingPage, RecordingQuery, RollupTable, Spool, StateBatch, StateError,
+    StateReader, UnrelatedCluster,
 };

@@ -170,7 +170,7 @@ impl Calls {
             record => Ok(record),
         });
         Ok(record.await?.filter(|record| {
-            caller.can_see(&record.admission.tenant)
+            caller.can_see(record.tenant())
                 || record.program.as_ref().is_some_and(|program| caller.can_see(&program.tenant))
         }))
     }
@@ -187,7 +187,7 @@ impl Calls {
 /// Returns the tenant that controls a call. Only that tenant may give it orders.
 fn controller(caller: &Caller, record: &CallRecord) -> Result<Name, CallError> {
     let program = record.program.as_ref();
-    let tenant = program.map_or(&record.admission.tenant, |program| &program.tenant);
+    let tenant = program.map_or(record.tenant(), |program| &program.tenant);
     match caller.can_see(tenant) {
         true => Ok(tenant.clone()),
         false => Err(CallError::Conflict("the callee's application controls the call".into())),
@@ -247,15 +247,16 @@ impl CallScan {
             CallState::Any => true,
         };
         let tenant = self.tenant.as_ref();
-        let is_own = tenant.is_none_or(|tenant| call.admission.tenant == *tenant);
+        let is_own = tenant.is_none_or(|tenant| call.tenant() == tenant);
         let program = call.program.as_ref().filter(|program| Some(&program.tenant) == tenant);
         // A search must not reveal more of another tenant's call than the application is sent.
         let foreign = program.filter(|_| !is_own && self.criteria.is_for_tenant);
         let has_id = |id: &String| {
             let [caller, callee] = Side::BOTH.map(|side| call.call_id(side));
-            let decision = call.terms().map(|terms| &terms.decision);
+            let decision = call.terms().map(holdline_model::CallTerms::decision_for_owner);
             id.parse::<CallId>().is_ok_and(|id| id == call.call)
-                || foreign.is_none() && self.criteria.has_call_id(id, &caller, &callee, decision)
+                || foreign.is_none()
+                    && self.criteria.has_call_id(id, &caller, &callee, decision.as_ref())
         };
         let meets_criteria = || match foreign {
             Some(program) => self

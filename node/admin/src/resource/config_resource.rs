@@ -14,7 +14,7 @@ use holdline_api::{
 };
 use holdline_config::{
     ConfigEdit, ConfigSection, EditError, NewConfig, PlanError, ResourceChange, TenantRow,
-    TenantTable, UNCHANGED, hide_secrets,
+    TenantTable, UNCHANGED, URL_KEYS, hide_secrets,
 };
 use holdline_control::{AuditTrail, ClusterApiError, Configuration, Control, Tenants};
 use holdline_model::Name;
@@ -150,7 +150,7 @@ impl ResourceApi<Context> for Resources {
             return Err(no_row(caller, tenant));
         }
         if let Some(tenant) = &caller.tenant {
-            check_self_service(&active, tenant, &edit.change)?;
+            check_self_service(tenant, &edit.change)?;
             check_takeover(&active.tenants, tenant, &edit)?;
         }
         let row = match scope {
@@ -161,9 +161,8 @@ impl ResourceApi<Context> for Resources {
         let request = ChangeRequest::new(&self.configuration, context, query);
         let Some(tenant) = row else { return request.make(NewConfig::Edited(edit)).await };
         let notice = notice(&edit).filter(|_| !is_dry_run && caller.tenant.is_none());
-        let unreachable = forbidden_url(&active, &edit.change);
-        let mut view = request.apply_to_row(&self.tenants, tenant.clone(), edit).await?;
-        view.warnings.extend(unreachable.map(|cause| format!("requests will fail: {cause}")));
+        check_urls(&active, &edit.change)?;
+        let view = request.apply_to_row(&self.tenants, tenant.clone(), edit).await?;
         if let Some(notice) = notice.filter(|_| !view.changes.is_empty()) {
             self.audit_for(&tenant, context, notice).await;
         }
@@ -270,12 +269,8 @@ fn no_row(caller: &Caller, tenant: &str) -> Problem {
     }
 }
 
-/// Rejects the keys and the URLs that a tenant's own admin may not set.
-fn check_self_service(
-    active: &ActiveConfig,
-    tenant: &Name,
-    change: &ResourceChange,
-) -> Result<(), Problem> {
+/// Rejects the keys that a tenant's own admin may not set.
+fn check_self_service(tenant: &Name, change: &ResourceChange) -> Result<(), Problem> {
     for (key, value) in change.assignments().into_iter().flatten() {
         let text = value.as_ref().and_then(toml::Value::as_str);
         let is_other_tenant = key == "tenant" && text != Some(tenant.as_str());
@@ -284,20 +279,19 @@ fn check_self_service(
             return Err(Forbidden::problem(detail, "omit it"));
         }
     }
-    match forbidden_url(active, change) {
-        Some(detail) => Err(InvalidConfig::problem(detail, "nothing was changed; use such a URL")),
-        None => Ok(()),
-    }
+    Ok(())
 }
 
-/// Describes a URL that the applications and webhooks of a row cannot reach.
-fn forbidden_url(active: &ActiveConfig, change: &ResourceChange) -> Option<String> {
-    let keys = change.assignments()?;
-    let key = ["url", "fallback_url", "status_callback"].into_iter().find(|key| {
-        let url = keys.get(*key).and_then(|url| url.as_ref()?.as_str());
-        url.is_some_and(|url| !is_allowed_url(active, url))
-    })?;
-    Some(format!("invalid {key}: {ADDRESS_POLICY}"))
+/// Rejects a URL that the applications and webhooks of a row cannot reach.
+fn check_urls(active: &ActiveConfig, change: &ResourceChange) -> Result<(), Problem> {
+    let is_forbidden = |key: &&str| {
+        let url = change.assignments().and_then(|keys| keys.get(*key)?.as_ref()?.as_str());
+        url.is_some_and(|url| !url.ends_with(UNCHANGED) && !is_allowed_url(active, url))
+    };
+    URL_KEYS.into_iter().find(is_forbidden).map_or(Ok(()), |key| {
+        let detail = format!("invalid {key}: {ADDRESS_POLICY}");
+        Err(InvalidConfig::problem(detail, "nothing was changed; use such a URL"))
+    })
 }
 
 /// Rejects a change by which a tenant's own admin would receive what is meant for the operator: the

@@ -261,7 +261,11 @@ impl Privacy {
                             || number.is_in_field(&binding.contact)
                             || former.iter().any(|former| former.key == binding.key)
                     });
-                    found.registrations.extend((!record.bindings.is_empty()).then_some(record));
+                    if !record.bindings.is_empty() {
+                        let user = self.users.user(record.aor.clone()).await?;
+                        let tenant = user.map(|user| user.tenant).unwrap_or_default();
+                        found.registrations.extend(number.is_sought_in(&tenant).then_some(record));
+                    }
                 }
                 let next = page.next.map(|aor| PrivacyCursor::Registrations(Some(aor)));
                 next.or(Some(PrivacyCursor::History(HistoryKind::Interim, None)))
@@ -481,7 +485,14 @@ fn parse(body: &PrivacyBody) -> Result<(PersonalNumber, Option<PrivacyCursor>), 
     let number = body
         .number
         .parse::<PersonalNumber>()
-        .map_err(|error| BadRequest::problem(error.to_string(), "pass one complete number"))?;
+        .map_err(|error| BadRequest::problem(error.to_string(), "pass one complete number"))?
+        .within(body.tenant.as_deref().map(Into::into));
+    if number.needs_tenant() {
+        return Err(BadRequest::problem(
+            "a short number is another person's in each tenant",
+            "name the tenant with --tenant, or with \"tenant\" in the API",
+        ));
+    }
     let cursor = body.cursor.as_deref().map(|text| params::parse("cursor", text, "cdrs:4711.0"));
     Ok((number, cursor.transpose()?))
 }

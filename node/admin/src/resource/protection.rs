@@ -1,6 +1,7 @@
 //! Bans, top talkers and overload control.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use holdline_api::kind::{BadRequest, NotFound};
 use holdline_api::{
@@ -15,12 +16,14 @@ use holdline_replica::{Replica, ReplicaError};
 use holdline_switch::protect::Protection;
 use holdline_switch::protect::ban_sync::{self, BanEvent};
 use tokio::sync::{oneshot, watch};
+use tokio::time::timeout;
 
 use crate::dispatch::Context;
 use crate::params;
 
 const DEFAULT_TOP: usize = 20;
 const MAX_TOP: usize = 100;
+const COMMIT_WAIT: Duration = Duration::from_secs(1);
 
 pub(super) struct NodeProtection {
     protection: Arc<Protection>,
@@ -54,7 +57,7 @@ impl ProtectionApi<Context> for NodeProtection {
         self.protection.submit(BanEvent::Add { block, until, scope, reply });
         let ban =
             outcome.await.map_err(|_| ReplicaError::Overloaded)?.map_err(ClusterApiError::Ban)?;
-        self.commit(&ban).await?;
+        self.commit(&ban).await;
         let view = self.ban_view(&ban);
         caller.changed("ban", &(), &view);
         Ok(view)
@@ -66,7 +69,7 @@ impl ProtectionApi<Context> for NodeProtection {
         self.protection.submit(BanEvent::Remove { block, reply });
         let lifted =
             outcome.await.map_err(|_| ReplicaError::Overloaded)?.map_err(ClusterApiError::Ban)?;
-        self.commit(&lifted).await?;
+        self.commit(&lifted).await;
         context.caller.changed("ban.cidr", &block.to_string(), &());
         Ok(())
     }
@@ -129,11 +132,12 @@ impl NodeProtection {
     }
 
     /// Commits a manual ban that is already in effect, so that a flood does not delay its own ban.
-    async fn commit(&self, ban: &Ban) -> Result<(), Problem> {
+    /// Without a quorum, the next leader commits it.
+    async fn commit(&self, ban: &Ban) {
         if ban.reason == BanReason::Operator && self.replica.state.format() >= Format::V2 {
-            self.replica.committed(&Command::Ban(Box::new(ban_sync::stored(ban)))).await?;
+            let command = Command::Ban(Box::new(ban_sync::stored(ban)));
+            let _or_later = timeout(COMMIT_WAIT, self.replica.committed(&command)).await;
         }
-        Ok(())
     }
 
     /// Converts the times of a ban from the cluster clock to UTC.

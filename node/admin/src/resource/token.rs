@@ -148,13 +148,20 @@ impl TokenApi<Context> for Tokens {
         query: TokenQuery,
     ) -> Result<(), Problem> {
         let token = self.find(caller, &name, query.tenant.as_deref()).await?;
+        let created = self.descendants(&token).await?;
         if !query.yes {
-            let effect = format!("permanently revokes {}", label(&token));
+            let mut effect = format!("permanently revokes {}", label(&token));
+            if !created.is_empty() {
+                let labels = bounded_list(created.iter().map(label).collect());
+                effect = format!("{effect}, and what was created with it: {labels}");
+            }
             return Err(ClusterApiError::unconfirmed(effect).into());
         }
+        // The descendants go first, so that an interrupted request can be repeated.
+        self.revoke_all(caller, created).await?;
         self.access.change(AccessCommand::RevokeToken(token.digest)).await?;
         caller.changed("token", &identity(&token), &());
-        Ok(())
+        self.revoke_all(caller, self.descendants(&token).await?).await
     }
 
     async fn create_join_token(
@@ -192,9 +199,13 @@ impl Tokens {
         mut token: ApiToken,
         secret: Option<String>,
     ) -> Result<Reply<TokenView>, Problem> {
-        // A tenant's token cannot create a token that outlives it.
-        if caller.tenant.is_some() {
-            token.expires_at = token.expires_at.into_iter().chain(caller.expires_at).min();
+        // No token gives another a life beyond its own. An operator who has signed in is a person, not a token.
+        if let Some(own) = caller.expires_at
+            && (caller.tenant.is_some() || !self.is_session(caller).await?)
+        {
+            let kept = old.as_ref().filter(|old| old.digest == token.digest);
+            let limit = kept.map_or(Some(own), |old| old.expires_at.map(|at| at.max(own)));
+            token.expires_at = token.expires_at.into_iter().chain(limit).min();
         }
         let replaces = old.as_ref().map(|old| old.digest);
         self.access.change(AccessCommand::PutToken { token: token.clone(), replaces }).await?;
@@ -204,6 +215,26 @@ impl Tokens {
             .audit(view.certificate.iter().map(|digest| format!("certificate SHA-256: {digest}")));
         caller.audit(secret.iter().map(|_| "new secret issued".to_owned()));
         Ok(Reply::new(TokenView { secret, ..view }).uncached())
+    }
+
+    async fn is_session(&self, caller: &Caller) -> Result<bool, ReplicaError> {
+        let Some(digest) = caller.digest else { return Ok(false) };
+        let token = self.replica.read(move |state| state.keyed::<ApiToken>(&digest)).await?;
+        Ok(token.is_some_and(|token| token.is_session()))
+    }
+
+    /// Returns the tokens that were created with `ancestor` or with one of them, the latest first.
+    async fn descendants(&self, ancestor: &ApiToken) -> Result<Vec<ApiToken>, ReplicaError> {
+        let all = self.select(ancestor.tenant.clone(), usize::MAX, |_| true).await?;
+        Ok(ancestor.descendants(&all))
+    }
+
+    async fn revoke_all(&self, caller: &Caller, tokens: Vec<ApiToken>) -> Result<(), Problem> {
+        for token in tokens {
+            self.access.change(AccessCommand::RevokeToken(token.digest)).await?;
+            caller.audit([format!("{} revoked with its creator", label(&token))]);
+        }
+        Ok(())
     }
 
     /// Returns the first `limit` wanted tokens by name, among those of a tenant or else among all.
@@ -269,6 +300,15 @@ fn position(cursor: &str) -> Result<(Name, Option<Name>), Problem> {
 fn label(token: &ApiToken) -> String {
     let owner = token.tenant.as_ref().map(|tenant| format!(" of tenant \"{tenant}\""));
     format!("token \"{}\"{}", token.name, owner.unwrap_or_default())
+}
+
+fn bounded_list(labels: Vec<String>) -> String {
+    const SHOWN: usize = 10;
+    let shown = labels.iter().take(SHOWN).cloned().collect::<Vec<_>>().join(", ");
+    match labels.len().saturating_sub(SHOWN) {
+        0 => shown,
+        more => format!("{shown} and {more} more"),
+    }
 }
 
 fn valid_name(what: &str, text: &str) -> Result<Name, Problem> {

@@ -84,6 +84,19 @@ impl TrunkApi<Context> for TrunkStates {
         name: String,
         query: DisableQuery,
     ) -> Result<Reply<TrunkChangedView>, Problem> {
+        if !query.yes && query.direction != TrunkDirection::Inbound {
+            let disabled = self.replica.state.disabled_trunks();
+            let is_disabled = |trunk: &Name| {
+                disabled.get(trunk).is_some_and(|entry| entry.direction != TrunkDirection::Inbound)
+            };
+            let numbers =
+                self.tenants.active().await.routing.emergencies_only_on(&name, &is_disabled);
+            if !numbers.is_empty() {
+                let numbers = numbers.join(", ");
+                let effect = format!("leaves no trunk for emergency calls to {numbers}");
+                return Err(ClusterApiError::unconfirmed(effect).into());
+            }
+        }
         self.set(caller, &name, Some(query.direction)).await
     }
 

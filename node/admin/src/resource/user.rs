@@ -194,7 +194,7 @@ impl Users {
         }
     }
 
-    async fn user(&self, aor: Aor) -> Result<Option<UserRecord>, ReplicaError> {
+    pub(super) async fn user(&self, aor: Aor) -> Result<Option<UserRecord>, ReplicaError> {
         self.replica.read(move |state| state.user(&aor)).await
     }
 

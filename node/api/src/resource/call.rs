@@ -370,7 +370,7 @@ impl CallView {
             state: record.phase.into(),
             slot: record.call.slot.0,
             owner: slot.map(|slot| slot.owner.0),
-            tenant: admission.tenant.clone(),
+            tenant: record.tenant().clone(),
             from: admission.from.clone(),
             to: admission.to.clone(),
             trunk_in: admission.trunk.clone(),

@@ -554,7 +554,7 @@ impl From<TransferKind> for CdrKind {
             TransferKind::Forward => Self::Forward,
             TransferKind::Dial => Self::Dial,
             TransferKind::Surplus => Self::Surplus,
-            TransferKind::Inbound => Self::Inbound,
+            TransferKind::Inbound | TransferKind::Received => Self::Inbound,
             TransferKind::Caller => Self::Caller,
         }
     }

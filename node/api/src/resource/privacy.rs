@@ -53,6 +53,8 @@ const PRIVACY_BODY: RequestBody = RequestBody::json(
 pub struct PrivacyBody {
     /// The phone number, preferably in international format.
     pub number: String,
+    /// Only in the records of this tenant. A number of fewer than seven digits needs it.
+    pub tenant: Option<String>,
     /// `next` from the previous response.
     pub cursor: Option<String>,
 }

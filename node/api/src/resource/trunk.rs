@@ -57,7 +57,7 @@ endpoints! {
         roles: OPERATOR,
         audit: Change,
         responses: [CHANGED],
-        problems: [NotFound],
+        problems: [NotFound, ConfirmationRequired],
     }
 
     /// Accept and route the calls of a disabled trunk again
@@ -118,6 +118,9 @@ pub struct DisableQuery {
     #[serde(default)]
     #[param(value_type = Option<schema::TrunkDirection>)]
     pub direction: TrunkDirection,
+    /// Confirm that emergency calls fail, if this is their last trunk
+    #[serde(default)]
+    pub yes: bool,
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize, IntoParams, TenantQuery)]

@@ -164,7 +164,10 @@ impl DeadLetterView {
                 true => DeadLetterReason::Overflow,
                 false => DeadLetterReason::Expired,
             },
-            url: letter.callback.as_ref().map(|callback| callback.endpoint.url.clone()),
+            url: letter
+                .callback
+                .as_ref()
+                .map(|callback| holdline_model::url_origin(&callback.endpoint.url)),
             event: EventView::of(&letter.event),
         }
     }

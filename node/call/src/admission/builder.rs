@@ -9,8 +9,8 @@ use holdline_leg::header_policy::{TrustBoundary, filter_headers, is_withheld};
 use holdline_leg::{LegView, MAX_DATAGRAM_BYTES};
 use holdline_model::limit::{Demand, ForeignCaller};
 use holdline_model::{
-    Admission, Admit, Aor, CallId, CallRecord, CallTerms, Cause, EndReason, Epoch, LegId, Millis,
-    Name, Presentation, RouteDecision, Step, Target, Verification, limits,
+    Admission, Admit, Aor, CallId, CallRecord, CallTerms, Cause, EndReason, Epoch, Format, LegId,
+    Millis, Name, Presentation, RouteDecision, Step, Target, Verification, limits,
 };
 use holdline_registrar::{Registrar, USERS};
 use holdline_routing::{Author, Routing, ScreenedCall, Steps, Trust, plain};
@@ -282,8 +282,11 @@ impl AdmissionBuilder<'_> {
     ) {
         let routing = &*self.env.routing;
         let calling_user = calling_user(self.env, self.registrar, caller, invite.from().uri);
-        let is_plain =
-            screened.rejection.is_none() && calling_user.is_none() && screened.forwards.is_empty();
+        let is_received = self.is_received(caller, screened);
+        let is_plain = screened.rejection.is_none()
+            && calling_user.is_none()
+            && screened.forwards.is_empty()
+            && !is_received;
         if routing.version() == 0
             && !routing.has_rules()
             && !routing.has_announcements()
@@ -322,9 +325,21 @@ impl AdmissionBuilder<'_> {
         let calling = admit.demand.caller.clone();
         let origin =
             screened.routed(caller.origin(self.now, self.env, &calling, self.verification));
-        let (pricing, unsold) =
-            rating::price(routing, self.registrar, admit, &screened.forwards, &origin, self.steps);
-        let currency = routing.currency_of(&admit.tenant);
+        let received = invite.request_uri().unwrap_or_default();
+        let dialed = Routing::number(screened.uri.as_deref().unwrap_or(received));
+        let receiver =
+            is_received.then(|| rating::receiver(routing, self.registrar, admit, &dialed, &origin));
+        let forwards = &screened.forwards;
+        let (pricing, unsold) = rating::price(
+            routing,
+            self.registrar,
+            admit,
+            forwards,
+            &origin,
+            is_received,
+            self.steps,
+        );
+        let currency = routing.currency_of(receiver.as_ref().unwrap_or(&admit.tenant));
         let mut rejection = rejection.or(unsold);
         let mut charges = Vec::new();
         let is_connected = !admit.targets.is_empty() || admit.program.is_some();
@@ -332,10 +347,15 @@ impl AdmissionBuilder<'_> {
             && rejection.is_none()
             && !(self.is_on_behalf || replaces || screened.is_emergency)
         {
-            let received = invite.request_uri().unwrap_or_default();
-            let dialed = Routing::number(screened.uri.as_deref().unwrap_or(received));
             let origin = caller.origin(self.now, self.env, &calling, self.verification);
-            match rating::side_charges(routing, admit, &dialed, &origin, self.steps) {
+            match rating::side_charges(
+                routing,
+                admit,
+                &dialed,
+                &origin,
+                receiver.as_ref(),
+                self.steps,
+            ) {
                 Ok(found) => charges = found,
                 Err(cause) => {
                     admit.targets.clear();
@@ -344,7 +364,9 @@ impl AdmissionBuilder<'_> {
             }
         }
         admit.program.take_if(|_| rejection.is_some());
-        let decision = terms::decision(routing, route, admit, invite, caller, screened);
+        charges.extend(receiver.map(rating::received_by));
+        let mut decision = terms::decision(routing, route, admit, invite, caller, screened);
+        decision.hides_caller |= is_received && admit.presentation.is_withheld;
         let max_duration = longest.into_iter().chain(self.env.options.max_call_duration).min();
         admit.terms = Some(Arc::new(CallTerms {
             decision: RouteDecision { pricing, currency, ..decision },
@@ -356,6 +378,15 @@ impl AdmissionBuilder<'_> {
             trunks: terms::trunks(routing, admit),
             sounds: None,
         }));
+    }
+
+    /// Returns whether a call comes from a carrier without a tenant, and no tenant pays for forwarding it.
+    fn is_received(&self, caller: &Caller, screened: &ScreenedCall) -> bool {
+        let trunk = self.env.routing.trunk(&caller.trunk);
+        trunk.is_some_and(|trunk| trunk.role.owner(&trunk.tenant).is_none())
+            && screened.payer().is_none()
+            && !self.is_on_behalf
+            && self.env.format >= Format::V2
     }
 
     /// Returns the To for a call from the trunk `from`. See [`caller_id::callee`].

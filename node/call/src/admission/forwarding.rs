@@ -2,12 +2,9 @@
 //! section 4).
 //!
 //! Such a call is screened, routed, limited and billed as a call from the *forwarding number*, which is
-//! one of the sender's. It presents the original caller on either of two grounds:
-//!
-//! - The sender is the callee of an active call from that caller. The number, its privacy and its
-//!   signature are then taken from that call.
-//! - The INVITE names the forwarding number. Anyone can write that, so it is enough only for a PBX to
-//!   present an outside number, and neither in an emergency call nor if the rules verify forwarding.
+//! one of the sender's. It presents the original caller only if the sender is the callee of an active call
+//! from that caller. The number, its privacy and its signature are then taken from that call. Anyone can
+//! write a header, so one that names the forwarding number only makes that number the caller ID.
 //!
 //! Invariant: the caller of a [`Forwarding`] may be presented anywhere, unless it is an extension or a
 //! name.
@@ -17,8 +14,8 @@ use std::net::IpAddr;
 use holdline_leg::header_policy::{TrustBoundary, is_withheld, may_disclose};
 use holdline_model::{Aor, CallRecord, LegId, Millis, Name, StirResult};
 use holdline_routing::{
-    CallOrigin, Routing, RuleStage, Rules, ScreenedCall, Steps, Trust, is_extension, is_number,
-    with_number, with_user_phone,
+    CallOrigin, Routing, RuleStage, Rules, Trust, is_extension, is_number, with_number,
+    with_user_phone,
 };
 use holdline_sip::message::{Address, HeaderName, Message, ReceivedRequest, Uri};
 
@@ -141,7 +138,7 @@ impl Router<'_> {
         let received = Routing::number(from);
         let is_user = || self.registrar.tenant_of(from).is_some();
         let is_unnamed = is_anonymous_number(&received) && !is_user();
-        if !is_unnamed && sender.owns_from() {
+        if !is_unnamed && sender.owns_from() && !sender.lacks_callback_number() {
             return true;
         }
         let forwarding = sender.forwarding(is_unnamed);
@@ -229,7 +226,7 @@ impl Sender<'_> {
             numbers.find_map(|number| self.if_own(self.hop(&number)))
         };
         if is_emergency {
-            return self.itself(diverted.or_else(asserted));
+            return self.in_emergency(diverted.or_else(asserted));
         }
         if is_unnamed {
             // A user must not escape the barrings and limits for its caller IDs.
@@ -247,27 +244,47 @@ impl Sender<'_> {
         if is_extension(&caller) {
             return diverted.map(|hop| Forwarding::new(caller, hop));
         }
-        let of_tenant = env.routing.tenant_rules(self.origin.tenant);
-        let must_verify = self.rules.verifies_forwarding || of_tenant.verifies_forwarding;
-        if must_verify || !self.origin.is_outside(&caller) {
-            return None;
-        }
         // An asserted identity does not state that the call is forwarded, so it only averts a rejection.
         let hop =
             diverted.or_else(|| asserted().filter(|_| self.rules.default_caller_id.is_none()));
-        hop.filter(|hop| self.is_pbx(hop)).map(|hop| Forwarding::new(caller, hop))
+        self.itself(Some(hop?))
     }
 
-    /// Returns whether the sender is a trunk, or receives the calls to its forwarding number as a PBX.
-    /// A phone forwards by a redirect, so its password need not be good for other caller IDs.
-    fn is_pbx(&self, hop: &Hop) -> bool {
-        if self.caller.user.is_none() {
-            return true;
-        }
-        let mut call = ScreenedCall::default();
-        self.parties.env.routing.deliver(&hop.uri, &self.origin, &mut call, &mut Steps::default());
-        let mut reached = [&call].into_iter().chain(&call.fallbacks).filter_map(ScreenedCall::user);
-        reached.any(|user| user.is_pbx && self.caller.user.as_ref() == Some(&user.aor))
+    /// Returns whether an emergency call has a name or an extension in From, although the sender has a
+    /// number at which it can be called back.
+    fn lacks_callback_number(&self) -> bool {
+        let invite = &self.request.message;
+        let received = Routing::number(invite.from().uri);
+        is_extension(&self.rules.translated_caller(&received))
+            && is_emergency(self.parties.env, self.now, self.caller, invite)
+            && self.callback_number().is_some()
+    }
+
+    /// Returns the number that the sender's emergency calls present if they name none of its own.
+    fn callback_number(&self) -> Option<String> {
+        let Caller { user, trunk, .. } = self.caller;
+        let listed = || {
+            let mut numbers = self.rules.caller_ids.as_ref()?.numbers();
+            numbers.find(|number| !is_extension(number)).map(str::to_owned)
+        };
+        let name = || {
+            user.as_ref().map(Aor::user).filter(|name| self.origin.owns(name)).map(str::to_owned)
+        };
+        let party = user.as_ref().map_or(trunk.as_str(), Aor::as_str);
+        let own = self.rules.default_caller_id.clone().or_else(name);
+        own.or_else(|| self.origin.own_number(party)).or_else(listed)
+    }
+
+    /// Presents the sender of an emergency call, whose From is not its own or is no number.
+    fn in_emergency(&self, named: Option<Hop>) -> Option<Forwarding> {
+        let received = Routing::number(self.request.message.from().uri);
+        let is_anothers =
+            || self.origin.owner_of(&self.rules.translated_caller(&received)).is_some();
+        let own = named.or_else(|| Some(self.hop(&self.callback_number()?)));
+        // A tenant without any number may have one from another provider, but not that of another tenant.
+        let hidden =
+            || (self.caller.user.is_none() && is_anothers()).then(|| self.hop(ANONYMOUS_NUMBER));
+        self.itself(own.or_else(hidden))
     }
 
     /// Returns a diversion with its number as after the inbound rules, if that number is the sender's.

@@ -42,7 +42,7 @@ use holdline_model::{
 use holdline_registrar::{LocatedUri, Registrar, USERS};
 use holdline_routing::{
     CallOrigin, InboundCall, RouteBy, Routing, Rules, ScreenedCall, Selector, Steps, TrunkChoice,
-    TrunkRequest, Trust, is_number, secured,
+    TrunkRequest, Trust, is_extension, is_number, secured,
 };
 use holdline_sip::message::{Message, Method, ReceivedRequest, Uri};
 
@@ -419,10 +419,12 @@ impl<'r> Router<'r> {
             InboundCall { origin, uri, asserted: &asserted, dialled_by, is_to_user: false };
         // A user name may look like a number, but number translation must not touch it. The
         // exception is a number such as 9911 that the rules turn into an emergency number.
-        let is_user = routing.has_rules() && self.registrar.tenant_of(uri).is_some();
-        if is_user && !routing.is_emergency_call(&call) {
+        let may_matter = routing.has_rules() || is_extension(&Routing::number(uri));
+        call.is_to_user = may_matter && self.registrar.tenant_of(uri).is_some();
+        if call.is_to_user && routing.is_emergency_call(&call) {
+            call.is_to_user = false;
+        } else if call.is_to_user {
             call.dialled_by = Some(Rules::NONE);
-            call.is_to_user = true;
         }
         let mut screened = match self.is_on_behalf || forwarding.is_some() {
             true => routing.screen_on_behalf(&call, self.steps),

@@ -71,7 +71,7 @@ impl Router<'_> {
                 trunk => format!("trunk \"{trunk}\""),
             };
             format!(
-                "{owner} may not present {}: give the tenant the number, or set `inbound.caller_ids` or `inbound.default_caller_id`; a forwarded call needs the active call that it continues or, unless `inbound.verify_forwarding` is set, an own number in Diversion",
+                "{owner} may not present {}: give the tenant the number, or set `inbound.caller_ids` or `inbound.default_caller_id`; a forwarded call needs the active call that it continues, or an own number in Diversion",
                 numbers.caller
             )
         });

@@ -62,6 +62,7 @@ impl Parties<'_> {
         match routing.trunk_at(tenant, &parsed) {
             Some(trunk) => Ok((routed, Some(trunk.name.clone()))),
             None if is_number(&uri)
+                && self.is_telephone_number(flow, &parsed)
                 && registrar.tenant_of(&routed).is_none_or(|owner| is_reached(&owner)) =>
             {
                 Ok((routed, None))
@@ -70,6 +71,22 @@ impl Parties<'_> {
                 Err(unknown("the SIP address is not a user, a trunk of the tenant or a number"))
             }
         }
+    }
+
+    /// Returns whether the digits in a URI are a telephone number. At another host, they name a user there.
+    fn is_telephone_number(&self, flow: Flow, uri: &Uri<'_>) -> bool {
+        let Environment { routing, listeners, .. } = self.env;
+        let is_ours = |ip| {
+            ip == listeners.contact(flow, None).flow.local.ip()
+                || listeners.ips().into_iter().any(|ours| ours == ip)
+        };
+        !uri.is_sip()
+            || uri.host_ip().is_some_and(is_ours)
+            || self.registrar.algorithms(&uri.host.to_ascii_lowercase()).is_some()
+            || routing
+                .trunks()
+                .iter()
+                .any(|trunk| routing.is_carrier(&trunk.name) && trunk.is_host_of(uri))
     }
 
     /// Returns the URI of the tenant's user with this name, in the first domain that has one.

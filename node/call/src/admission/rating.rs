@@ -4,7 +4,7 @@ use holdline_model::{
     Admit, Cause, Name, NumberForward, Pricing, SideCharge, Target, TransferKind,
 };
 use holdline_registrar::{Registrar, USERS};
-use holdline_routing::{CallOrigin, Routing, SaleRequest, Steps};
+use holdline_routing::{CallOrigin, Routing, SaleRequest, Steps, TrunkRole};
 
 /// Looks up what the tenant pays for an admission, which was routed by `origin`. If the call may not
 /// be sold, this removes its targets and returns the cause. `forwards` follow if the targets fail.
@@ -14,6 +14,7 @@ pub(super) fn price(
     admit: &mut Admit,
     forwards: &[NumberForward],
     origin: &CallOrigin<'_>,
+    is_received: bool,
     steps: &mut Steps,
 ) -> (Pricing, Option<Cause>) {
     let number = &admit.demand.called;
@@ -21,6 +22,10 @@ pub(super) fn price(
     // A target that replaces another dialog was not selected by a route.
     for target in admit.targets.iter_mut().filter(|target| target.cost.is_none() && !is_emergency) {
         target.cost = routing.cost_rate(&target.trunk, number, origin);
+    }
+    // Only the inbound deck of its owner prices such a call.
+    if is_received {
+        return (Pricing::NoDeck, None);
     }
     let is_own = |target: &Target| match (&target.user, routing.trunk(&target.trunk)) {
         (Some(user), _) => {
@@ -48,6 +53,43 @@ pub(super) fn price(
     (pricing, rejection)
 }
 
+/// Returns the tenant that owns a call to `dialed` from a carrier without a tenant: that of the number, or else
+/// of the party that the call goes to. The name is empty if there is none.
+pub(super) fn receiver(
+    routing: &Routing,
+    registrar: &Registrar,
+    admit: &Admit,
+    dialed: &str,
+    origin: &CallOrigin<'_>,
+) -> Name {
+    let of_target = |target: &Target| match &target.user {
+        Some(user) => registrar.tenant_of(&format!("sip:{user}")),
+        None => {
+            let trunk = routing.trunk(&target.trunk)?;
+            (trunk.role == TrunkRole::Customer).then(|| trunk.tenant.clone())
+        }
+    };
+    let reached = || {
+        let mut tenants = admit.targets.iter().map(of_target);
+        let first = tenants.next()?;
+        first.clone().filter(|_| tenants.all(|other| other == first))
+    };
+    let program = || admit.program.as_ref().map(|program| program.tenant.clone());
+    origin.owner_of(dialed).map(Name::from).or_else(program).or_else(reached).unwrap_or_default()
+}
+
+/// Returns the mark of a call's [`receiver`].
+pub(super) fn received_by(tenant: Name) -> SideCharge {
+    SideCharge {
+        kind: TransferKind::Received,
+        tenant,
+        number: String::new(),
+        pricing: Pricing::NoDeck,
+        currency: None,
+        cost: None,
+    }
+}
+
 /// Returns who else pays for a call to `dialed`: the number's owner, and a caller whose call belongs to
 /// the tenant that forwards it. `origin` is the caller's.
 ///
@@ -58,6 +100,7 @@ pub(super) fn side_charges(
     admit: &Admit,
     dialed: &str,
     origin: &CallOrigin<'_>,
+    receiver: Option<&Name>,
     steps: &mut Steps,
 ) -> Result<Vec<SideCharge>, Cause> {
     let charge = |kind, tenant: &str, pricing: Pricing, cost| SideCharge {
@@ -79,7 +122,8 @@ pub(super) fn side_charges(
     };
     let cost = routing.inbound_cost(dialed, origin, steps);
     if is_billed(&pricing) || cost.is_some() {
-        charges.push(charge(TransferKind::Inbound, owner.unwrap_or(origin.tenant), pricing, cost));
+        let tenant = owner.or(receiver.map(Name::as_str)).unwrap_or(origin.tenant);
+        charges.push(charge(TransferKind::Inbound, tenant, pricing, cost));
     }
     if admit.demand.foreign_caller.is_some() && !is_from_carrier {
         let request =

@@ -163,7 +163,8 @@ impl Router<'_> {
         // Interpret contacts in the number format of the redirecting trunk, or the caller's if it
         // has no rules.
         let inbound = routing.trunk(&from.trunk).map(|trunk| &trunk.policy.inbound);
-        let dialled_by = inbound.filter(|rules| !rules.callee.is_empty());
+        let dialled_by =
+            inbound.filter(|rules| !rules.callee.is_empty() || rules.country.is_some());
         for contact in contacts(message) {
             let mut numbers = match self.is_same_number(&contact, record, from) {
                 true => self.screen(now, &caller, &invite, to, Some(Rules::NONE)),

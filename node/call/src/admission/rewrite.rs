@@ -183,7 +183,8 @@ impl DraftInvite<'_> {
         if let Some(to) = rewritten(&self.to, &called, hosts.to.as_deref()) {
             self.to = to;
         }
-        if rules.caller.is_empty() && rules.caller_ids.is_none() && hosts.asserted.is_none() {
+        let translates = !rules.caller.is_empty() || rules.country.is_some();
+        if !translates && rules.caller_ids.is_none() && hosts.asserted.is_none() {
             return;
         }
         for name in ASSERTING {

@@ -16,7 +16,9 @@
 
 use std::borrow::Cow;
 
-use holdline_leg::header_policy::{TrustBoundary, filter_headers};
+use holdline_leg::header_policy::{
+    TrustBoundary, filter_headers, is_editable, is_named, is_private, retain_headers,
+};
 use holdline_leg::{LegView, RequestKind, Served};
 use holdline_model::{CallIdentifier, Flow, IdentifierKind, LegId, Phase};
 use holdline_routing::Trust;
@@ -129,13 +131,14 @@ impl Call {
         let record = &self.record;
         let arrived = message.arrived();
         let message = screen_in_dialog(env, LegView::of(record, from).trunk(), message)?;
+        // The responses of every target of an inbound call go to its caller.
+        let to = record.opposite(from).or(record.leg(LegId::Inbound).map(|leg| leg.id));
+        let message = self.without_removed(env, from, to, message)?;
         let filtered = filter_headers(message, || {
             let trust = |leg: Option<LegId>| {
                 let trunk = leg.and_then(|leg| record.trunk_of(leg));
                 trunk.map_or(Trust::Untrusted, |name| env.routing.trust_in(record, name))
             };
-            // The responses of every target of an inbound call go to its caller.
-            let to = record.opposite(from).or(record.leg(LegId::Inbound).map(|leg| leg.id));
             let shown = to.filter(|to| *to != LegId::Inbound).and_then(|to| record.dialog(to));
             let is_withheld = shown.is_some_and(|dialog| is_anonymous(&dialog.local))
                 || self.leg(from).is_some_and(|leg| leg.peer.is_withheld);
@@ -145,6 +148,33 @@ impl Call {
             TrustBoundary { from: trust(Some(from)), to, is_withheld }
         });
         Some(filtered?.with_arrival(arrived))
+    }
+
+    /// Removes the headers that a rule of the route or of either trunk removes, and the private headers of a
+    /// carrier that we have called, unless they go to a carrier or a trusted trunk.
+    fn without_removed(
+        &self,
+        env: &Environment,
+        from: LegId,
+        to: Option<LegId>,
+        message: Message,
+    ) -> Option<Message> {
+        let record = &self.record;
+        let [sender, recipient] = [Some(from), to].map(|leg| record.trunk_of(leg?));
+        let route = record.terms().and_then(|terms| terms.decision.route.as_ref());
+        let removed = env.routing.removed_headers(route, [sender, recipient]);
+        let hides_private = || {
+            from != LegId::Inbound
+                && sender.is_some_and(|trunk| env.routing.is_carrier(trunk))
+                && recipient
+                    .is_none_or(|trunk| env.routing.trust_in(record, trunk) == Trust::Untrusted)
+        };
+        retain_headers(message, None, |header| {
+            let name = header.raw_name;
+            let is_removed =
+                removed.iter().any(|pattern| is_named(name, pattern)) && is_editable(name);
+            !(is_removed || (is_private(header) && hides_private()))
+        })
     }
 
     fn leg(&self, id: LegId) -> Option<&CallLeg> {

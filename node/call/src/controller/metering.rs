@@ -66,7 +66,7 @@ impl CallSource {
     pub(super) fn guard(&self, env: &Environment, users: &Registrar) -> CapacityGuard {
         match self {
             Self::Api { tenant, client } => {
-                env.capacity.guard(Originator::Tenant(client.clone()), env.quotas.of(tenant))
+                env.capacity.guard(Originator::Tenant(client.clone()), Some(env.quotas.of(tenant)))
             }
             Self::Peer { tenant, trunk, uri } => {
                 env.capacity.guard(Originator::of(users, trunk, uri), env.quota_of(tenant, trunk))
@@ -152,7 +152,7 @@ impl CallMeter {
         record: &CallRecord,
     ) -> Option<Arc<TenantQuota>> {
         match (self.actor, &record.program) {
-            (None, Some(program)) => env.quotas.of(&program.tenant),
+            (None, Some(program)) => Some(env.quotas.of(&program.tenant)),
             (None | Some(LegId::Inbound), _) => self.caller.clone(),
             (Some(leg), _) => {
                 let target = record.target(leg)?;

@@ -12,8 +12,8 @@ use holdline_leg::reply::{self, ErrorResponse, status_of};
 use holdline_leg::{
     CancelReason, Content, LegEvent, Request, RequestKind, Served, dialog, digest, request_id,
 };
-use holdline_model::media::{CallMedia, Latching, UNASSIGNED_PORT};
-use holdline_model::negotiation::{Carrier, RequestId};
+use holdline_model::media::{CallMedia, Latching, SrtpMode, UNASSIGNED_PORT};
+use holdline_model::negotiation::{Carrier, Keying, RequestId};
 use holdline_model::recording::ActiveRecording;
 use holdline_model::{
     CallChange, CallRecord, CdrId, Flow, LegId, LegRecord, LegState, MetadataParty, Millis, Name,
@@ -236,6 +236,13 @@ fn offer(cx: &Scope<'_>, session: &RecorderSession) -> Option<CallMedia> {
     policy.codecs.retain(|codec| matches!(codec.as_str(), "PCMU" | "PCMA"));
     // A recorder sends no audio, so no packet may redirect the recording.
     policy.latching = Latching::Off;
+    let mut streams = media.negotiations.iter().flat_map(|negotiation| negotiation.streams());
+    let is_encrypted = streams.any(|stream| {
+        matches!(stream.description.transport.keying, Keying::Sdes(_) | Keying::Dtls { .. })
+    });
+    if is_encrypted && policy.srtp == SrtpMode::Optional {
+        policy.srtp = SrtpMode::Required;
+    }
     media.legs.push(leg);
     Negotiator::new(&next, &mut media, id.into())?
         .offer(Carrier::Invite, &holdline_sdp::Content::recorded());

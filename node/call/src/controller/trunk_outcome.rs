@@ -7,7 +7,7 @@
 use holdline_leg::reply::status_of;
 use holdline_model::hash::fnv1a;
 use holdline_model::{CallRecord, Cause, EndReason, LegId, Millis, Name, Target, TrunkAttempt};
-use holdline_routing::{CallOutcome, InviteOutcome};
+use holdline_routing::{CallOutcome, InviteOutcome, Trunk};
 use holdline_sip::message::{HeaderName, Message};
 
 use super::scope::Scope;
@@ -149,8 +149,11 @@ impl TrunkReport {
         let tried_at = self.since.unwrap_or(cx.now);
         let trunk = target.trunk.clone();
         let peer = target.flow.peer;
-        let is_failure = matches!(result, InviteOutcome::Failed { .. } | InviteOutcome::Slow);
-        let customer = is_failure.then(|| customer(cx, &trunk)).flatten();
+        let is_verdict = matches!(
+            result,
+            InviteOutcome::Progress | InviteOutcome::Failed { .. } | InviteOutcome::Slow
+        );
+        let customer = is_verdict.then(|| customer(cx, &trunk)).flatten();
         cx.out.event(Event::Trunk(CallOutcome { trunk, tried_at, peer, customer, result }));
     }
 }
@@ -158,7 +161,12 @@ impl TrunkReport {
 /// Identifies the customer who placed a call to `trunk`: another tenant than the trunk's, or a user.
 fn customer(cx: &Scope<'_>, trunk: &Name) -> Option<u64> {
     let admission = &cx.record.admission;
-    if cx.env.routing.trunk(trunk).is_some_and(|trunk| trunk.tenant != admission.tenant) {
+    let routing = &cx.env.routing;
+    let is_foreign = |trunk: &Trunk| {
+        trunk.tenant != admission.tenant
+            || (routing.has_tenants() && !trunk.belongs_to(&admission.tenant))
+    };
+    if routing.trunk(trunk).is_some_and(is_foreign) {
         return Some(fnv1a(admission.tenant.as_bytes()));
     }
     let is_user = admission.trunk.as_str() == Target::USERS;

@@ -393,6 +393,7 @@ fn source_of<'a>(env: &'a Environment, request: &ReceivedRequest) -> Option<&'a 
     let uri = request.message.request_uri().unwrap_or_default();
     let sender = env.sender(request.flow);
     let trunk = env.routing.source_of(&sender, &*env.names, uri)?;
+    let trunk = env.routing.advertised_to(trunk, uri);
     env.routing.account_called(trunk, &sender, &*env.names, &request.message)
 }
 

@@ -92,7 +92,7 @@ impl CallEngine {
         let id = self.new_call_id(slot).filter(|_| self.suspension.is_none());
         let id = id.ok_or(CallError::Unavailable)?;
         let quota = self.env.quotas.of(tenant);
-        if let Some(retry_after) = quota.and_then(|quota| self.over_quota(now, tenant, &quota)) {
+        if let Some(retry_after) = self.over_quota(now, tenant, &quota) {
             return Err(over_quota(retry_after));
         }
         let options = &self.env.options;

@@ -90,7 +90,7 @@ impl CallEngine {
                 if self.allows(now, slot, Operation::Register, &verified.tenant, USERS, &request) {
                     let tenant = verified.tenant.clone();
                     let charge = |bytes: usize| {
-                        let quota = self.env.quotas.of(&tenant)?;
+                        let quota = self.env.quotas.of(&tenant);
                         let wait = quota.wait(now, WorkKind::Maintenance);
                         if wait.is_none() {
                             quota.charge(now, 1 + bytes / BYTES_PER_COMMIT);

@@ -159,8 +159,7 @@ impl TestedCall {
         };
         let mut call = IdentifiedCall { request, slot: id.slot, caller, named };
         if !router.authorize_from(now, &mut call) && is_claimed_by_user {
-            let text = "only a PBX without `inbound.verify_forwarding` may forward a call that is \
-                        not active, and only from an outside number";
+            let text = "a forwarded call needs the active call that it continues, or an own number in Diversion";
             return Err(forbidden(EndReason::OtherUser, text.to_owned()));
         }
         let destinations = router.route(now, &call).map_err(Unroutable::cause)?;

@@ -73,10 +73,6 @@ fn world() -> World {
     world_with(|_, _| {})
 }
 
-fn verifying() -> World {
-    world_with(|_, tenant| tenant.verifies_forwarding = true)
-}
-
 fn is_invite(message: &Message) -> bool {
     message.is_request() && *message.method() == Method::Invite
 }
@@ -138,7 +134,7 @@ fn record(world: &World) -> &CallRecord {
 fn a_delivered_call_is_forwarded_without_any_header_as_a_call_of_the_pbx() {
     for (pbx, own) in PBXS {
         for written in [CALLER, "0033155550199", "0155550199"] {
-            let mut world = verifying();
+            let mut world = world();
             deliver(&mut world, CALLER, own, "");
             let sent = call(&mut world, pbx, written, MOBILE, "");
             assert_eq!(shown(&sent), format!("{CALLER} by {own}"), "{pbx} {written}");
@@ -175,7 +171,7 @@ fn a_call_to_one_pbx_proves_nothing_for_another() {
 }
 
 #[test]
-fn an_own_number_in_any_header_is_enough_unless_forwarding_is_verified() {
+fn a_header_with_an_own_number_presents_that_number_and_not_the_claimed_one() {
     for (pbx, own) in PBXS {
         for fields in [
             diversion(own),
@@ -185,11 +181,11 @@ fn an_own_number_in_any_header_is_enough_unless_forwarding_is_verified() {
             format!("P-Preferred-Identity: <sip:{own}@10.0.0.5>\r\n"),
         ] {
             let sent = call(&mut world(), pbx, CALLER, MOBILE, &fields);
-            assert_eq!(shown(&sent), format!("{CALLER} by {own}"), "{pbx} {fields}");
-            let sent = call(&mut verifying(), pbx, CALLER, MOBILE, &fields);
-            assert_eq!(shown(&sent), "403", "{pbx} {fields}");
+            assert_eq!(shown(&sent), own, "{pbx} {fields}");
         }
-        let sent = call(&mut world(), pbx, CALLER, MOBILE, &diversion(own));
+        let mut world = world();
+        deliver(&mut world, CALLER, own, "");
+        let sent = call(&mut world, pbx, CALLER, MOBILE, &diversion(own));
         assert!(values(&sent, "Diversion")[0].contains("reason=no-answer"), "{sent:?}");
     }
 }
@@ -208,27 +204,22 @@ fn a_route_test_treats_a_forward_like_a_real_call() {
         };
         let found = explained(world(), &call);
         assert!(found.rejection.is_none(), "{pbx}: {found:?}");
-        assert!(found.steps.contains(&format!("{own} forwards a call from {CALLER}")), "{found:?}");
-
-        let found = explained(verifying(), &call);
-        let cause = found.rejection.unwrap();
-        let said = format!("{} {}", found.steps.join(" "), cause.text);
-        assert_eq!(cause.status, 403, "{pbx}");
-        assert!(said.contains("`inbound.verify_forwarding`"), "{said}");
+        assert!(found.steps.iter().any(|step| step.contains(own)), "{found:?}");
+        assert!(!found.steps.iter().any(|step| step.contains("forwards a call from")), "{found:?}");
     }
 }
 
 #[test]
-fn a_header_covers_only_an_outside_number_that_a_pbx_forwards_by_its_own() {
-    let [(_, own), (_, colleague)] = PBXS;
-    assert_eq!(shown(&call(&mut world(), PHONE, colleague, MOBILE, &diversion(own))), "403");
-    assert_eq!(shown(&call(&mut world(), PHONE, CALLER, MOBILE, &diversion(DESK))), "403");
+fn no_header_presents_a_number_of_somebody_else() {
+    assert_eq!(shown(&call(&mut world(), PHONE, CALLER, MOBILE, &diversion(DESK))), DESK);
     for (pbx, own) in PBXS {
-        let others = [NEIGHBOR, "+4989555100"].map(|by| (CALLER, by));
-        let callers = [NEIGHBOR, "004940555100", "040555100", "+4950555100", "+49110"];
-        for (caller, by) in others.into_iter().chain(callers.map(|caller| (caller, own))) {
-            let sent = call(&mut world(), pbx, caller, MOBILE, &diversion(by));
-            assert_eq!(shown(&sent), "403", "{pbx}: {caller} by {by}");
+        for by in [NEIGHBOR, "+4989555100"] {
+            let sent = call(&mut world(), pbx, CALLER, MOBILE, &diversion(by));
+            assert_eq!(shown(&sent), "403", "{pbx}: by {by}");
+        }
+        for caller in [NEIGHBOR, "004940555100", "040555100", "+4950555100", "+49110"] {
+            let sent = call(&mut world(), pbx, caller, MOBILE, &diversion(own));
+            assert_eq!(shown(&sent), own, "{pbx}: {caller}");
         }
     }
 }
@@ -237,6 +228,7 @@ fn a_header_covers_only_an_outside_number_that_a_pbx_forwards_by_its_own() {
 fn the_forwarding_number_is_recorded_even_if_the_callee_may_not_see_it() {
     let [(_, own), (_, office)] = PBXS;
     let mut world = world();
+    deliver(&mut world, CALLER, own, "");
     let sent = call(&mut world, PHONE, CALLER, office, &(diversion(own) + "Privacy: id\r\n"));
     assert!(is_invite(&sent) && values(&sent, "Diversion").is_empty(), "{sent:?}");
     assert!(record(&world).admission.presentation.diverted_by.as_ref().unwrap().contains(own));
@@ -288,7 +280,7 @@ fn a_withheld_number_is_neither_disclosed_nor_confirmed_by_a_forward() {
 #[test]
 fn a_display_name_is_kept_unless_it_shows_another_number() {
     for (name, is_kept) in [("Marie", true), ("+1 202 555 0100", false)] {
-        let mut world = verifying();
+        let mut world = world();
         deliver(&mut world, CALLER, PBXS[1].1, "");
         let from = format!("\"{name}\" <sip:{CALLER}@10.0.0.5>");
         let sent = call_with(&mut world, OFFICE, &from, MOBILE, "");
@@ -311,7 +303,7 @@ fn call_from_user(world: &mut World, user: &'static str) {
 fn another_user_is_presented_only_while_it_calls_and_never_pays() {
     let own = PBXS[0].1;
     let bob = "<sip:bob@example.com>";
-    assert_eq!(shown(&call_with(&mut world(), PHONE, bob, MOBILE, &diversion(own))), "403");
+    assert_eq!(shown(&call_with(&mut world(), PHONE, bob, MOBILE, &diversion(own))), own);
     let mut world = world();
     call_from_user(&mut world, "bob");
     assert_eq!(shown(&call_with(&mut world, PHONE, bob, MOBILE, "")), format!("{own} by {own}"));
@@ -328,7 +320,7 @@ fn a_tenant_cannot_prove_a_foreign_number_by_calling_itself_under_that_name() {
 #[test]
 fn a_call_that_a_tenant_has_forwarded_to_itself_proves_nothing() {
     let [(_, own), (_, office)] = PBXS;
-    let mut world = verifying();
+    let mut world = world();
     deliver(&mut world, CALLER, own, "");
     assert_eq!(shown(&call(&mut world, PHONE, CALLER, office, "")), format!("{CALLER} by {own}"));
     assert_eq!(shown(&call(&mut world, OFFICE, CALLER, MOBILE, "")), "403");
@@ -345,14 +337,12 @@ fn a_pbx_that_registers_needs_no_domain_in_from() {
 fn a_user_is_screened_and_asserted_as_itself_whatever_from_has() {
     let own = PBXS[0].1;
     let preferred = format!("Privacy: id\r\nP-Preferred-Identity: <tel:{own}>\r\n");
-    let diverted = diversion(own);
     for (from, fields, screened, is_asserted) in [
         ("alice", "", "alice", true),
         (own, "", own, true),
         ("anonymous", "Privacy: id\r\n", "alice", true),
         ("anonymous", preferred.as_str(), own, true),
         ("anonymous", "", "alice", false),
-        (CALLER, diverted.as_str(), own, false),
     ] {
         let mut world = world();
         let sent = call(&mut world, PHONE, from, MOBILE, fields);
@@ -403,9 +393,21 @@ fn an_emergency_call_presents_a_number_that_is_known_to_be_right() {
 }
 
 #[test]
+fn an_emergency_call_presents_an_own_number_in_place_of_anothers_or_of_none() {
+    for from in [NEIGHBOR, "alice", "201", "anonymous"] {
+        let sent = shown(&call(&mut world(), PHONE, from, "112", ""));
+        assert!(sent.starts_with("+49695551") || sent == DESK, "{from}: {sent}");
+    }
+    for from in [NEIGHBOR, "201"] {
+        assert_eq!(shown(&call(&mut world(), OFFICE, from, "112", "")), PBXS[1].1, "{from}");
+    }
+}
+
+#[test]
 fn a_forward_stays_one_when_the_carrier_redirects_it() {
     for (pbx, own) in PBXS {
         let mut world = world();
+        deliver(&mut world, CALLER, own, "");
         let first = call(&mut world, pbx, CALLER, MOBILE, &diversion(own));
         world.deliver(CARRIER, moved(&first, "tel:+491705550100"));
         let sent: Vec<Message> = world.sent.iter().map(|(_, message)| message.clone()).collect();

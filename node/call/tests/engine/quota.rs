@@ -41,7 +41,7 @@ fn ordinary_calls_to_a_carrier_are_not_metered() {
         world.receive(caller(), request_from_caller("BYE", 2, &ok, ""));
         world.expect_sent("200 BYE > caller");
     }
-    assert_eq!(quotas.of(&"acme".into()).unwrap().wait(world.now, WorkKind::Background), None);
+    assert_eq!(quotas.of(&"acme".into()).wait(world.now, WorkKind::Background), None);
 }
 
 #[test]
@@ -158,7 +158,7 @@ fn registrations_count_only_beyond_the_routine_rate_of_their_user() {
         world.answer(&text);
     }
     assert_eq!(world.commits, 2 + 8);
-    assert_eq!(quotas.of(&"acme".into()).unwrap().wait(world.now, WorkKind::New), None);
+    assert_eq!(quotas.of(&"acme".into()).wait(world.now, WorkKind::New), None);
     assert!(was_rejected(&world.events, RejectReason::OverQuota));
     let mut other = Device { user: "bob", call_id: "reg-2", ..Device::new() };
     let text = other.register().replace("sip:alice@", "sip:bob@");
@@ -180,7 +180,7 @@ fn a_flood_of_messages_is_rejected_before_it_affects_the_calls_of_its_tenant() {
     }
     assert_eq!((statuses[0], statuses[7]), (200, 503));
     assert!(was_rejected(&world.events, RejectReason::OverQuota));
-    assert_eq!(quotas.of(&"acme".into()).unwrap().wait(world.now, WorkKind::New), None);
+    assert_eq!(quotas.of(&"acme".into()).wait(world.now, WorkKind::New), None);
 
     let copy = world.last_request.clone();
     world.wait(10_000);

@@ -12,15 +12,24 @@ use crate::target::ClusterTarget;
 #[derive(Debug, Subcommand)]
 pub(crate) enum PrivacyCommand {
     /// Print the CDRs, traces, events, recordings and registrations that contain a phone number, as JSON
-    Export {
-        /// Phone number, preferably in international format, such as +4930123456
-        number: String,
-    },
+    Export(NumberArgs),
     /// Permanently erase a phone number from CDRs, traces, events and registrations, and delete its recordings
-    Erase {
-        /// Phone number, preferably in international format, such as +4930123456
-        number: String,
-    },
+    Erase(NumberArgs),
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct NumberArgs {
+    /// Phone number, preferably in international format, such as +4930123456
+    number: String,
+    /// Only in the records of this tenant. Required for an extension or another short number
+    #[arg(long, value_name = "NAME")]
+    tenant: Option<String>,
+}
+
+impl NumberArgs {
+    fn body(&self, cursor: Option<String>) -> PrivacyBody {
+        PrivacyBody { number: self.number.clone(), tenant: self.tenant.clone(), cursor }
+    }
 }
 
 pub(super) fn run(
@@ -29,16 +38,14 @@ pub(super) fn run(
     output: &mut Console,
 ) -> Result<(), CliError> {
     match command {
-        PrivacyCommand::Export { number } => export(target, number, output),
-        PrivacyCommand::Erase { number } => erase(target, number, output),
+        PrivacyCommand::Export(args) => export(target, args, output),
+        PrivacyCommand::Erase(args) => erase(target, args, output),
     }
 }
 
-fn export(target: &ClusterTarget, number: &str, output: &mut Console) -> Result<(), CliError> {
+fn export(target: &ClusterTarget, args: &NumberArgs, output: &mut Console) -> Result<(), CliError> {
     let client = target.client()?;
-    let page = |cursor| {
-        client.fetch(api::export_personal_data(&PrivacyBody { number: number.to_owned(), cursor }))
-    };
+    let page = |cursor| client.fetch(api::export_personal_data(&args.body(cursor)));
     let mut all: PersonalDataView = page(None)?;
     while all.next.is_some() {
         let more = page(all.next.take())?;
@@ -63,7 +70,7 @@ fn export(target: &ClusterTarget, number: &str, output: &mut Console) -> Result<
     }
     all.warnings.iter().for_each(|warning| output.note(warning));
     let document = json!({
-        "number": number,
+        "number": args.number,
         "cdrs": all.cdrs,
         "interim_records": all.interim_records,
         "registrations": all.registrations,
@@ -77,14 +84,9 @@ fn export(target: &ClusterTarget, number: &str, output: &mut Console) -> Result<
     Ok(output.line(&document.to_string())?)
 }
 
-fn erase(target: &ClusterTarget, number: &str, output: &mut Console) -> Result<(), CliError> {
+fn erase(target: &ClusterTarget, args: &NumberArgs, output: &mut Console) -> Result<(), CliError> {
     let client = target.client()?;
-    let step = |yes, cursor| {
-        api::erase_personal_data(
-            &EraseQuery { yes },
-            &PrivacyBody { number: number.to_owned(), cursor },
-        )
-    };
+    let step = |yes, cursor| api::erase_personal_data(&EraseQuery { yes }, &args.body(cursor));
     let mut all: ErasureView =
         target.send_confirmed(&client, output, |yes, _| step(yes, None))?.read()?;
     while all.next.is_some() {

@@ -38,7 +38,8 @@ pub(crate) enum TrunkCommand {
     /// Stop new calls from and to a trunk
     ///
     /// Active calls, and emergency calls from the trunk, are not affected. The trunk stays disabled
-    /// on all nodes, also after a restart, until it is enabled.
+    /// on all nodes, also after a restart, until it is enabled. Disabling the last trunk for emergency
+    /// calls needs confirmation.
     Disable {
         /// Trunk name
         name: String,
@@ -131,11 +132,12 @@ fn set(
     disabled: Option<TrunkDirection>,
     output: &mut Console,
 ) -> Result<(), CliError> {
-    let request = match disabled {
+    let request = |yes| match disabled {
         None => api::enable_trunk(name),
-        Some(direction) => api::disable_trunk(name, &DisableQuery { direction }),
+        Some(direction) => api::disable_trunk(name, &DisableQuery { direction, yes }),
     };
-    let Some(TrunkChangedView { nodes_behind, .. }) = target.fetch(request, output)? else {
+    let Some(TrunkChangedView { nodes_behind, .. }) = target.fetch_confirmed(request, output)?
+    else {
         return Ok(());
     };
     let effect = disabled.map(|direction| match direction {

@@ -16,9 +16,6 @@ use crate::secret::check_bearer_token;
 /// Marks the place in a URL where the secret `token` is inserted.
 const TOKEN_PLACEHOLDER: &str = "{token}";
 
-/// Parts of the names of query parameters that carry secrets.
-const SECRET_PARAMETERS: [&str; 7] = ["auth", "code", "key", "pass", "secret", "sig", "token"];
-const MIN_SECRET_VALUE_BYTES: usize = 24;
 const ALERTMANAGER_PATH: &str = "/api/v2/alerts";
 
 /// The minimum key length of the Standard Webhooks specification.
@@ -99,10 +96,6 @@ impl Webhook {
         basic: Option<(String, String)>,
     ) -> Self {
         table.at_most_one("token", "password");
-        if has_secret_in_query(&url) {
-            let problem = "the URL's query seems to contain a secret, which every role could read";
-            table.error("url", invalid(problem, "write {token} in its place, and set token"));
-        }
         let authorization = match (token, basic) {
             (Some(token), _) if url.contains(TOKEN_PLACEHOLDER) => {
                 url = url.replace(TOKEN_PLACEHOLDER, &token);
@@ -157,8 +150,8 @@ fn read_receiver(table: &Table<'_>) -> Option<AlarmReceiver> {
     keys! { table:
         /// The receiver's name, as it appears in logs and metrics.
         name: ty::name(), required();
-        /// The HTTP or HTTPS URL to post to. It is not stored encrypted, so write `{token}` in place
-        /// of a secret part. For `alertmanager`, `/api/v2/alerts` is appended if it is missing.
+        /// The HTTP or HTTPS URL to post to. All but its origin is a secret.
+        /// For `alertmanager`, `/api/v2/alerts` is appended if it is missing.
         url: ty::string::<String>(), required();
         /// The payload format: Standard Webhooks, or the API of the Prometheus Alertmanager.
         format: ty::choice(formats), or(ReceiverFormat::Webhook);
@@ -184,23 +177,6 @@ fn read_receiver(table: &Table<'_>) -> Option<AlarmReceiver> {
         webhook.url = format!("{}{ALERTMANAGER_PATH}", webhook.url.trim_end_matches('/'));
     }
     Some(AlarmReceiver { name: name?, webhook, format, min_severity, tls_ca })
-}
-
-/// Returns whether a parameter has the name or the length of a secret. A URL is neither encrypted
-/// nor hidden in the configuration, its history and the audit log.
-fn has_secret_in_query(url: &str) -> bool {
-    let query = url.split_once('?').map_or("", |(_, query)| query).to_lowercase();
-    query.split('&').any(|parameter| {
-        let (name, value) = parameter.split_once('=').unwrap_or(("", parameter));
-        let value = value.replace(TOKEN_PLACEHOLDER, "");
-        let is_named = SECRET_PARAMETERS.iter().any(|word| name.contains(word));
-        (is_named && !value.is_empty()) || value.len() >= MIN_SECRET_VALUE_BYTES
-    })
-}
-
-/// Returns a URL for display. Its query may have a secret that was not recognized as one.
-pub(super) fn without_query(url: &str) -> String {
-    url.split_once('?').map_or_else(|| url.to_owned(), |(rest, _)| format!("{rest}?..."))
 }
 
 pub(super) fn parse_token(token: &str) -> Result<String, InvalidValue> {

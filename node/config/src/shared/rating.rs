@@ -243,8 +243,8 @@ impl SharedConfig {
         (!is_open).then(|| of_trunks.map(|trunk| &trunk.tenant).collect())
     }
 
-    /// Reports mixed currencies, and warns of decks that price nothing.
-    pub(super) fn check_rating(&self, root: &Table<'_>) {
+    /// Reports mixed currencies, and returns the decks that price nothing.
+    pub(super) fn check_rating(&self, root: &Table<'_>) -> Vec<Name> {
         let mut sold = BTreeSet::new();
         for (index, name) in root.names("profile").into_iter().enumerate() {
             let Some(profile) = self.profiles.get(name) else { continue };
@@ -272,15 +272,13 @@ impl SharedConfig {
             }
         }
         sold.extend(self.decks.iter().filter_map(|deck| deck.base.as_ref()));
+        let mut idle = Vec::new();
         for (index, deck) in self.decks.iter().enumerate() {
             if !deck.has_costs()
                 && !sold.contains(&deck.name)
                 && !root.is_elsewhere("sell_deck", &deck.name)
             {
-                root.warn(format!(
-                    "deck \"{}\" prices nothing yet: set its `trunks` (--trunk) or `inbound_trunks`, or make it a tenant's `sell_deck` or `inbound_deck`",
-                    deck.name
-                ));
+                idle.push(deck.name.clone());
             } else if let Some(error) = self.cost_conflict(deck) {
                 root.error(&format!("deck.{index}"), error);
             }
@@ -295,6 +293,7 @@ impl SharedConfig {
                 ));
             }
         }
+        idle
     }
 
     fn cost_conflict(&self, deck: &DeckConfig) -> Option<InvalidValue> {

@@ -103,7 +103,7 @@ pub(super) fn read_policy(table: &Table<'_>) -> RecordingPolicy {
         /// How long a tenant's recordings are kept, however they were started.
         retention_days: ty::int::<u64>(1..=36_500), defaults_to("30");
         /// How much audio each tenant may have in the store. Beyond that, its recordings fail.
-        quota_gb: ty::int::<u64>(1..=1_000_000), defaults_to("10, but no limit for the tenant `default`");
+        quota_gb: ty::int::<u64>(1..=1_000_000), defaults_to("10");
     }
     RecordingPolicy {
         mode,

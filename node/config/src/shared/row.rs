@@ -124,8 +124,9 @@ pub(crate) fn read(
         barring: ty::tables(|table| read_barring(table, owner, &origins)).limit(MAX_BARRINGS, FEWER_BARRINGS), or_default();
     }
     let document = document?;
-    let (tenant, limits) = tenant?.pop()?;
-    let trunks = trunk::with_distinct_sources(root, trunk);
+    let (mut tenant, limits) = tenant?.pop()?;
+    let mut trunks = trunk::with_distinct_sources(root, trunk);
+    tenant::inherit_dialing(document.country, std::slice::from_mut(&mut tenant), &mut trunks);
     let signing = trunks.iter().map(|trunk| &trunk.policy.stir);
     stir::check(root, &document.stir, signing, |index| format!("trunk.{index}"));
     let known = trunks.iter().chain(&document.trunks);

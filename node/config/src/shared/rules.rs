@@ -6,8 +6,8 @@ use std::sync::{Mutex, PoisonError};
 use holdline_call::is_editable;
 use holdline_model::StirResult;
 use holdline_routing::{
-    Conditions, Country, HeaderAction, Hosts, NumberEdit, NumberFormat, NumberRule, NumberSet,
-    Replacement, RuleError, RuleStage, Rules, Schedule, TimeWindow, is_dialable,
+    Conditions, Country, DialPlan, HeaderAction, Hosts, NumberEdit, NumberFormat, NumberRule,
+    NumberSet, Replacement, RuleError, RuleStage, Rules, Schedule, TimeWindow, is_dialable,
 };
 use holdline_sip::message::Uri;
 
@@ -46,13 +46,8 @@ fn read(table: &Table<'_>, stage: RuleStage) -> Option<Rules> {
         caller_ids: number_patterns(), defaults_to("`[\"owned\"]` for calls from a customer's trunk or with `default_caller_id`, else all");
         /// The number that replaces a caller ID that is not in `caller_ids`.
         default_caller_id: ty::text("string", parse_caller_id);
-        /// Lets a customer forward a call with its caller's number only while a call from that number
-        /// to the customer is active. Otherwise one of its own numbers in Diversion, History-Info or
-        /// an asserted identity is enough. Allowed only in inbound rules. If it is set for a tenant,
-        /// it also holds for all of the tenant's trunks.
-        verify_forwarding: ty::boolean(), or(false);
-        /// A header rule for the initial INVITE. Rules are applied in order. Each has either `set`
-        /// and `value`, or `remove`, or `copy` and `to`. Headers that calls depend on, such as Via
+        /// A header rule. Rules are applied in order. Each has either `set` and `value`, or `copy` and
+        /// `to`, for the initial INVITE, or `remove`, for every message of the call. Headers that calls depend on, such as Via
         /// and Contact, cannot be changed.
         headers: ty::tables(read_header_rule).length(0..=MAX_RULES), or_default();
         /// Replaces the host part of From, To and the asserted identities.
@@ -77,10 +72,6 @@ fn read(table: &Table<'_>, stage: RuleStage) -> Option<Rules> {
             invalid(problem, "set it in the route's rules or in `inbound`"),
         );
     }
-    if stage != RuleStage::Inbound && table.has("verify_forwarding") {
-        let problem = "forwarding is verified before a call is routed";
-        table.error("verify_forwarding", invalid(problem, "set it in the customer's `inbound`"));
-    }
     let hosts = Hosts {
         from: from_host.or_else(|| host.clone()),
         to: to_host.or_else(|| host.clone()),
@@ -93,7 +84,8 @@ fn read(table: &Table<'_>, stage: RuleStage) -> Option<Rules> {
         caller,
         caller_ids,
         default_caller_id,
-        verifies_forwarding: verify_forwarding,
+        country: None,
+        allows_premium: false,
         headers,
         hosts,
         user_phone,
@@ -120,9 +112,9 @@ fn read_number_rule(table: &Table<'_>) -> Option<NumberRule> {
         /// The calling code of the country whose dial plan `format` uses, such as 49.
         country: ty::int(1..=999);
         /// The country's national prefix. Use `""` if it has none.
-        national_prefix: ty::text("string", parse_number), defaults_to("`\"0\"`; `\"\"` for country 1");
+        national_prefix: ty::text("string", parse_number), defaults_to("that of the country");
         /// The country's international prefix.
-        international_prefix: ty::text("string", parse_international_prefix), defaults_to("`\"00\"`; `\"011\"` for country 1");
+        international_prefix: ty::text("string", parse_international_prefix), defaults_to("that of the country");
     }
     if !table.is_valid() {
         return None;
@@ -139,9 +131,9 @@ fn read_number_rule(table: &Table<'_>) -> Option<NumberRule> {
         }
         (false, None, None, Some(format), Some(code)) => {
             let mut country = Country::new(code);
-            country.national_prefix = national_prefix.unwrap_or(country.national_prefix);
+            country.national_prefix = national_prefix.map_or(country.national_prefix, Into::into);
             country.international_prefix =
-                international_prefix.unwrap_or(country.international_prefix);
+                international_prefix.map_or(country.international_prefix, Into::into);
             Ok(NumberEdit::Format(format, country))
         }
         _ => Err(invalid(
@@ -232,6 +224,14 @@ pub(super) fn read_conditions(table: &Table<'_>, origins: &[&str]) -> Conditions
         times,
         stir: stir_results,
     }
+}
+
+/// The ISO 3166 code of a country.
+pub(super) fn country() -> impl Type<Output = &'static DialPlan> {
+    ty::text("country code", |text| {
+        let fix = "use the two letters of ISO 3166, such as \"DE\", \"GB\" or \"US\"";
+        DialPlan::of_region(text).ok_or_else(|| is_not(text, "a country", fix))
+    })
 }
 
 pub(super) fn number_patterns() -> impl Type<Output = Vec<String>> {

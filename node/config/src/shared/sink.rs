@@ -5,11 +5,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use holdline_http::BucketAddress;
-use holdline_model::{CdrFilter, CursorStart, Name, NumberPattern};
+use holdline_model::{CdrFilter, CursorStart, Name, NumberPattern, url_origin};
 
-use super::alarms::{
-    Webhook, is_url_without_credentials, parse_signing_key, parse_token, without_query,
-};
+use super::alarms::{Webhook, is_url_without_credentials, parse_signing_key, parse_token};
 use crate::error::{InvalidValue, invalid, is_not};
 use crate::reader::{Table, keys, ty};
 
@@ -182,8 +180,8 @@ fn read_filter(table: &Table<'_>) -> CdrFilter {
 fn read_destination(table: &Table<'_>, kind: Option<&str>) -> Option<(Destination, String)> {
     keys! { table:
         /// For `postgres`, `postgres://HOST[:PORT]/DATABASE`. For `s3`, the endpoint, such as
-        /// `https://s3.eu-central-1.amazonaws.com`. For `https`, the URL to post to, with `{token}`
-        /// in place of a secret part. It is not stored encrypted.
+        /// `https://s3.eu-central-1.amazonaws.com`. For `https`, the URL to post to. All but
+        /// its origin is a secret.
         url: ty::string::<String>();
         /// The user name for PostgreSQL, for Kafka's SASL, or for HTTP basic authentication.
         username: ty::string::<String>();
@@ -230,7 +228,7 @@ fn read_destination(table: &Table<'_>, kind: Option<&str>) -> Option<(Destinatio
             let key =
                 table.check("secret", secret.as_deref().map(parse_signing_key).transpose())?;
             let basic = login.map(|login| (login.user, login.secret));
-            let location = without_query(&url);
+            let location = url_origin(&url);
             (Destination::Https(Webhook::new(table, url, key, token, basic)), location)
         }
     })

@@ -24,7 +24,7 @@ impl SharedConfig {
 pub(super) fn read(table: &Table<'_>, tenant: &str) -> SpendLimits {
     keys! { table:
         /// Whether calls are possible only while the balance is positive. It is the same as
-        /// `credit_limit = 0`. Pay in with `holdline tenant top-up`.
+        /// `credit_limit = 0`, and overrides that of a profile. Pay in with `holdline tenant top-up`.
         prepaid: ty::boolean(), or(false);
         /// How far the balance may fall below zero. New calls are then rejected with 402, and active
         /// calls are ended.
@@ -36,15 +36,11 @@ pub(super) fn read(table: &Table<'_>, tenant: &str) -> SpendLimits {
         /// amount.
         low_balance: ty::money();
     }
-    let credit = credit_limit.or(prepaid.then_some(Money::ZERO));
+    let is_overridden = prepaid && table.is_own("prepaid") && !table.is_own("credit_limit");
+    let credit = credit_limit.filter(|_| !is_overridden).or(prepaid.then_some(Money::ZERO));
     if low_balance.is_some() && credit.is_none() && !table.is_partial() {
         let problem = "the tenant has no limit on its balance";
         table.error("low_balance", invalid(problem, "set `prepaid = true` or `credit_limit`"));
-    }
-    if let Some(limit) = credit_limit.filter(|limit| prepaid && *limit > Money::ZERO) {
-        let kind = if table.is_partial() { "profile" } else { "tenant" };
-        let warning = format!("{kind} `{tenant}` is prepaid but has a `credit_limit` of {limit}");
-        table.warn(format!("{warning}, and may spend that much without paying: remove one key"));
     }
     if credit.or(daily_limit).is_some() && !table.has("sell_deck") && !table.is_partial() {
         let warning = format!("tenant `{tenant}` has a spend limit but no `sell_deck`");

@@ -1,5 +1,6 @@
 //! `[[tenant]]` and `[[domain]]`.
 
+use std::collections::BTreeMap;
 use std::num::NonZeroU32;
 use std::sync::Arc;
 
@@ -7,9 +8,10 @@ use holdline_model::limit::Capacity;
 use holdline_model::media::MediaPolicy;
 use holdline_model::tenant::TenantLimits;
 use holdline_model::{Aor, Name};
-use holdline_routing::{Announcements, RuleStage, Rules, SellPolicy};
+use holdline_routing::{Announcements, Country, DialPlan, RuleStage, Rules, SellPolicy, TrunkRole};
 use holdline_sip::digest::Algorithms;
 
+use super::trunk::TrunkConfig;
 use super::trunk_auth::algorithm_list;
 use super::{row, rules};
 use crate::error::{InvalidValue, is_not};
@@ -23,8 +25,8 @@ pub struct TenantConfig {
     /// The profile, whose keys are merged into the other fields.
     pub profile: Option<Name>,
     pub rating: super::rating::RatingConfig,
-    /// The rules for calls from the tenant's users. Its trunks have their own, and inherit only
-    /// `verifies_forwarding`.
+    /// The rules for calls from the tenant's users, with its country. Its trunks inherit that, and the
+    /// translations.
     pub inbound: Rules,
     pub capacity: Capacity,
     pub announcements: Announcements,
@@ -36,6 +38,8 @@ pub struct TenantConfig {
     /// Overrides the default quota of metered commits on each node.
     pub commits_per_second: Option<NonZeroU32>,
     pub spend: holdline_model::balance::SpendLimits,
+    /// Whether `prepaid` is set, and no key that is closer to the tenant decides about its credit.
+    pub is_prepaid: bool,
     /// The number of applications up to which the tenant's own admin may add more.
     pub max_applications: usize,
     /// The same for webhooks.
@@ -67,11 +71,48 @@ impl TenantConfig {
                 .filter(|_| is_own("api_requests_per_second")),
             api_burst: self.api_burst.filter(|_| is_own("api_burst")),
             prepaid: is_own("prepaid").then(|| table.is_true("prepaid")),
-            credit_limit: self.spend.credit.filter(|_| is_own("credit_limit")),
+            credit_limit: self.spend.credit.filter(|_| {
+                is_own("credit_limit")
+                    || (is_own("prepaid") && table.is_true("prepaid") && table.has("credit_limit"))
+            }),
             daily_limit: self.spend.daily.filter(|_| is_own("daily_limit")),
             low_balance: self.spend.low_balance.filter(|_| is_own("low_balance")),
             sell_deck: self.rating.sell_deck.clone().filter(|_| is_own("sell_deck")),
             currency: self.rating.currency.filter(|_| is_own("currency")),
+        }
+    }
+}
+
+/// Gives each tenant the cluster's country, and each trunk the country and the translations of its tenant,
+/// unless they have their own.
+pub(super) fn inherit_dialing(
+    country: Option<&'static DialPlan>,
+    tenants: &mut [TenantConfig],
+    trunks: &mut [TrunkConfig],
+) {
+    for tenant in tenants.iter_mut().filter(|tenant| tenant.inbound.country.is_none()) {
+        tenant.inbound.country = country.map(Country::of);
+    }
+    let by_name: BTreeMap<&Name, &Rules> =
+        tenants.iter().map(|tenant| (&tenant.name, &tenant.inbound)).collect();
+    for trunk in trunks {
+        let of_tenant = by_name.get(&trunk.tenant).filter(|_| trunk.role == TrunkRole::Customer);
+        let own = &mut trunk.policy.inbound;
+        let [has_callee, has_caller] = trunk.has_translations;
+        // The tenant's translations are written for its own country.
+        if own.country.is_some() {
+            continue;
+        }
+        let Some(of_tenant) = of_tenant else {
+            own.country = country.map(Country::of);
+            continue;
+        };
+        own.country.clone_from(&of_tenant.country);
+        if !has_callee {
+            own.callee.clone_from(&of_tenant.callee);
+        }
+        if !has_caller {
+            own.caller.clone_from(&of_tenant.caller);
         }
     }
 }
@@ -111,7 +152,12 @@ pub(super) fn read(
 /// Reads the keys that tenants and profiles share.
 pub(super) fn read_settings(table: &Table<'_>, name: Name, deck_names: &[&str]) -> TenantConfig {
     keys! { table:
-        /// Rules for calls from the tenant's registered users, applied before routing.
+        /// The country in which the tenant's users and trunks dial.
+        country: rules::country(), defaults_to("the cluster's `country`");
+        /// Lets the tenant call satellite networks, and premium numbers outside its country.
+        allow_premium: ty::boolean(), or(false);
+        /// Rules for calls from the tenant's registered users, applied before routing. `callee` and
+        /// `caller` also apply to each of its customer trunks that does not set that key.
         inbound: rules::ty(RuleStage::Inbound), or_default();
         /// Overrides single keys of `[announcements]` for the tenant's calls.
         announcements: ty::table(super::announcements::read), or_default();
@@ -123,7 +169,7 @@ pub(super) fn read_settings(table: &Table<'_>, name: Name, deck_names: &[&str]) 
         api_burst: ty::int(1..=1_000_000), defaults_to("`call_api.burst`");
         /// The metered commits per second that the tenant may cause on each node. Ordinary calls to and
         /// from carriers are not metered. See `docs/concepts/limits.md`.
-        commits_per_second: ty::int(1..=1_000_000), defaults_to("500; no limit for the tenant `default`");
+        commits_per_second: ty::int(1..=1_000_000), defaults_to("500");
         /// The number of applications up to which the tenant's own admin may add more. It does not
         /// limit the platform's operators.
         max_applications: ty::int::<usize>(0..=row::MAX_APPLICATIONS as u64), or(4);
@@ -138,7 +184,13 @@ pub(super) fn read_settings(table: &Table<'_>, name: Name, deck_names: &[&str]) 
         description: String::new(),
         profile: None,
         rating,
-        inbound,
+        inbound: Rules {
+            country: country.map(Country::of),
+            allows_premium: allow_premium,
+            ..inbound
+        },
+        is_prepaid: table.is_true("prepaid")
+            && table.is_own("prepaid") == table.is_own("credit_limit"),
         capacity,
         announcements,
         recording,

@@ -10,8 +10,9 @@ use holdline_call::USERS;
 use holdline_model::limit::Capacity;
 use holdline_model::{CertificatePolicy, Name, Transport};
 use holdline_routing::{
-    Cidr, DialogKeepalive, DiversionPolicy, LocalAddress, RedirectPolicy, ReferPolicy, RuleStage,
-    Trunk, TrunkAddress, TrunkAuth, TrunkLocal, TrunkPolicy, TrunkProxy, TrunkRole, Trust,
+    Cidr, Country, DialogKeepalive, DiversionPolicy, LocalAddress, RedirectPolicy, ReferPolicy,
+    RuleStage, Rules, Trunk, TrunkAddress, TrunkAuth, TrunkLocal, TrunkPolicy, TrunkProxy,
+    TrunkRole, Trust,
 };
 use holdline_sip::locate::LocateRequest;
 use holdline_transport::{ClientCertificates, TlsFiles};
@@ -43,6 +44,8 @@ pub struct TrunkConfig {
     pub sources: Option<Vec<Cidr>>,
     /// Whether `sources` derives from the next hop, because the key is not set.
     pub has_implied_sources: bool,
+    /// Whether `inbound.callee` and `inbound.caller` are set, if only to an empty list.
+    pub(crate) has_translations: [bool; 2],
     /// Whether the trunk is health-checked with OPTIONS.
     pub probe: bool,
     pub capacity: Capacity,
@@ -163,7 +166,8 @@ pub(super) fn read(table: &Table<'_>, applications: &[&str]) -> Option<TrunkConf
         application: ty::reference("application", applications);
         /// The trunk's place in the trust domain (RFC 3325). By default a carrier's asserted
         /// identities are accepted and it receives private identities. `false` disables both. `true`
-        /// enables both, sends it the identity of a calling user and lets it refer phones.
+        /// enables both, sends it the identity of a calling user and the private headers of carriers,
+        /// and lets it refer phones.
         trusted: ty::boolean(), defaults_to("`false` for a customer");
         /// The trunk is the voicemail server for the users of its tenant or, if it is a carrier
         /// without a tenant, for all users. Their phones' subscriptions for message waiting go to it.
@@ -238,8 +242,9 @@ pub(super) fn read(table: &Table<'_>, applications: &[&str]) -> Option<TrunkConf
         relocations_per_second: ty::int(1..=1_000_000), defaults_to("`sip.relocations_per_second`");
         /// STIR/SHAKEN signing and verification. See `docs/how-to/stir-shaken.md`.
         stir: ty::table(super::stir::read_trunk), or_default();
-        /// Rules for calls from the trunk, applied before routing. Use them to normalize numbers to
-        /// E.164. For a customer, `caller_ids` is `["owned"]` by default.
+        /// The country in which the trunk dials.
+        country: rules::country(), defaults_to("that of its tenant, or else the cluster's");
+        /// Rules for calls from the trunk, applied before routing. For a customer, `caller_ids` is `["owned"]` by default.
         inbound: rules::ty(RuleStage::Inbound), or_default();
         /// Rules for calls to the trunk, applied after the rules of the route.
         outbound: rules::ty(RuleStage::Outbound), or_default();
@@ -286,12 +291,6 @@ pub(super) fn read(table: &Table<'_>, applications: &[&str]) -> Option<TrunkConf
     let is_owned = table.has("tenant") || is_partial;
     let implied_role = if is_owned { TrunkRole::Customer } else { TrunkRole::Carrier };
     let role = role.unwrap_or(implied_role);
-    if role == TrunkRole::Carrier && inbound.verifies_forwarding {
-        table.warn(format!(
-            "inbound.verify_forwarding has no effect on trunk \"{name}\", which is a carrier: remove \
-             it, or set role = \"customer\""
-        ));
-    }
     if let Some(statuses) = &failover_statuses {
         super::calls::check_failover(table, &format!("trunk \"{name}\""), statuses);
     }
@@ -317,6 +316,7 @@ pub(super) fn read(table: &Table<'_>, applications: &[&str]) -> Option<TrunkConf
             .map(|address| TrunkProxy { address, transport: transport.unwrap_or_default() }),
         sources: if table.has("sources") { sources } else { implied_sources },
         has_implied_sources: !table.has("sources"),
+        has_translations: ["inbound.callee", "inbound.caller"].map(|key| table.has(key)),
         capacity,
         probe,
         policy: TrunkPolicy {
@@ -342,7 +342,10 @@ pub(super) fn read(table: &Table<'_>, applications: &[&str]) -> Option<TrunkConf
             is_voicemail: voicemail,
             recording,
             accepts_messages: messages,
-            inbound: super::role::screening(role, inbound),
+            inbound: super::role::screening(
+                role,
+                Rules { country: country.map(Country::of), ..inbound },
+            ),
             outbound,
         },
         tls: TrunkTls { server, identity: tls_certificate.zip(tls_key) },

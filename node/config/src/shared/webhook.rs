@@ -5,8 +5,9 @@ use std::path::PathBuf;
 
 use holdline_model::delivery::WebhookFilter;
 use holdline_model::event::EventType;
+use holdline_model::url_origin;
 
-use super::alarms::{Webhook, parse_signing_key, parse_token, without_query};
+use super::alarms::{Webhook, parse_signing_key, parse_token};
 use crate::error::{InvalidValue, invalid};
 use crate::reader::{Table, keys, ty};
 use crate::secret::read_shared_secret;
@@ -42,8 +43,7 @@ pub(super) fn read(table: &Table<'_>) -> Option<WebhookConfig> {
     keys! { table:
         /// The webhook's name. Its queue belongs to the name, so a renamed webhook starts empty.
         name: ty::name(), required();
-        /// The HTTP or HTTPS URL to post to. It is not stored encrypted, so write `{token}` in place
-        /// of a secret part.
+        /// The HTTP or HTTPS URL to post to. All but its origin is a secret.
         url: ty::string::<String>(), required();
         /// The key for signing requests (Standard Webhooks): at least 24 bytes in base64, with an
         /// optional `whsec_` prefix. Generate it with `openssl rand -base64 32`.
@@ -67,7 +67,7 @@ pub(super) fn read(table: &Table<'_>) -> Option<WebhookConfig> {
         None => EventType::ALL.into(),
     };
     let url = url?;
-    let location = without_query(&url);
+    let location = url_origin(&url);
     Some(WebhookConfig {
         target: Webhook::new(table, url, secret, token, None),
         filter: WebhookFilter { name: name?, tenant, events: events.into_iter().collect() },

@@ -82,7 +82,8 @@ impl TenantTable {
         scope: Option<&str>,
     ) -> Result<Option<Name>, EditError> {
         let name = edit.name.as_str();
-        let is_missing = edit.change == ResourceChange::Remove && !self.has(name);
+        let creates = matches!(edit.change, ResourceChange::Add(_) | ResourceChange::Put(_));
+        let is_missing = !creates && !self.has(name);
         if is_missing || scope.is_some_and(|scope| scope != name) {
             return Err(self.unknown(edit, scope));
         }

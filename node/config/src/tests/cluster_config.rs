@@ -276,7 +276,7 @@ fn authentication_redirects_and_keepalives_of_a_trunk_are_read() {
 fn an_unknown_key_causes_one_error_that_names_a_related_key() {
     for (keys, related) in [
         ("latching = 'nat'", "media_latching"),
-        ("verify_forwarding = true", "inbound.verify_forwarding"),
+        ("default_caller_id = '1'", "inbound.default_caller_id"),
         ("early_offer = 'always'", "late_offer"),
     ] {
         let error = trunk(&format!("{ADDRESS}\n{keys}")).expect_err(keys);
@@ -293,7 +293,6 @@ fn a_setting_that_is_unlikely_to_do_what_was_meant_causes_a_warning() {
     };
     for (keys, expected) in [
         ("media = 'direct'\nmedia_latching = 'nat'", "media_latching applies only"),
-        ("inbound.verify_forwarding = true", "no effect on trunk \"carrier-a\""),
         ("failover_statuses = [404]", "of trunk \"carrier-a\" lacks 503"),
         ("[sip]\nfailover_statuses = [404]", "of [sip] lacks 503"),
     ] {
@@ -307,15 +306,10 @@ fn a_setting_that_is_unlikely_to_do_what_was_meant_causes_a_warning() {
 }
 
 #[test]
-fn routing_knows_which_tenants_verify_forwarding() {
-    let config = with(
-        "[[tenant]]\nname = 'acme'\ninbound.verify_forwarding = true\n[[tenant]]\nname = 'beta'\n\
-         [[trunk]]\nname = 'office'\ntenant = 'acme'\naddress = '10.0.0.1'\n\
-         [[trunk]]\nname = 'rival'\ntenant = 'beta'\naddress = '10.0.0.2'\n",
-    );
-    let routing = config.unwrap().routing().unwrap();
-    assert!(routing.tenant_rules("acme").verifies_forwarding);
-    assert!(!routing.tenant_rules("beta").verifies_forwarding);
+fn a_stored_document_with_a_retired_key_is_read() {
+    let tenant = "[[tenant]]\nname = 'acme'\n";
+    let retired = with(&format!("{tenant}inbound.verify_forwarding = true\n"));
+    assert_eq!(retired.unwrap(), with(tenant).unwrap());
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use std::cell::RefCell;
 use std::time::Duration;
 
-use holdline_apply::testing::MapState;
+use holdline_apply::memory::MapState;
 use holdline_apply::{LogPosition, apply};
 use holdline_model::alarm::{Alarm, AlarmCommand, AlarmEvent, AlarmScope, AlarmTable};
 use holdline_model::{

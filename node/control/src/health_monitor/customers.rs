@@ -59,6 +59,7 @@ impl HealthMonitor {
             };
         };
         let mut seen = Observation { found, ..Observation::default() };
+        seen.found.extend(self.contested.lock().iter().cloned());
         let members = self.cluster.status_without_calls().members;
         let serving = members.iter().filter(|member| member.alive && member.role == NodeRole::Full);
         let reports: Vec<_> =

@@ -42,6 +42,8 @@ pub struct HealthMonitor {
     pub(crate) undeleted: Arc<Mutex<Option<Finding>>>,
     /// Has the recordings that the leader has found with fewer than two copies.
     pub(crate) recording_copies: Arc<Mutex<Vec<Finding>>>,
+    /// The alerts about addresses that several tenants claim.
+    pub(crate) contested: Arc<Mutex<Vec<Finding>>>,
 }
 
 impl HealthMonitor {

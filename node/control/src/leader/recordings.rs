@@ -292,7 +292,7 @@ impl Due {
                 && active.tenants.has(tenant)
                 && active.tenants.unusable().all(|row| row.name != *tenant);
             let policy = is_known.then(|| active.routing.recording_of(tenant));
-            if let Some(quota) = policy.map(|policy| policy.quota_bytes())
+            if let Some(quota) = policy.map(|policy| Some(policy.quota_bytes()))
                 && quota != usage.quota_bytes
             {
                 due.quotas.push((tenant.clone(), quota));

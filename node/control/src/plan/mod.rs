@@ -105,9 +105,23 @@ impl PlanContext {
         let mut defined = self.active.tenants.defined_names();
         defined.pops = self.pops();
         let of_names = defined.describe(shared.unknown_names(&defined).iter());
-        let document = Scope::of_rows(&self.active.tenants, &[]).with_document();
-        let warnings = warnings.into_iter().chain(of_names).chain(self.missing_prompts(&shared));
-        warnings.chain(document.warnings(&document, self)).collect()
+        warnings.into_iter().chain(of_names).chain(self.missing_prompts(&shared)).collect()
+    }
+
+    /// Returns the next step for each deck that a change adds, and that prices nothing yet.
+    fn newly_idle_decks(&self, plan: &ConfigPlan) -> Vec<String> {
+        let known = &self.active.shared.decks;
+        let added = plan
+            .shared
+            .idle_decks
+            .iter()
+            .filter(|name| known.iter().all(|deck| deck.name != **name));
+        let describe = |name| {
+            format!(
+                "deck \"{name}\" prices nothing yet: set its `trunks` (--trunk) or `inbound_trunks`, or make it a tenant's `sell_deck` or `inbound_deck`"
+            )
+        };
+        added.map(describe).collect()
     }
 
     /// Returns a warning for each prompt that the document's announcements name, but that does not exist.
@@ -304,11 +318,11 @@ impl ConfigChange {
         plan.command.if_unconfirmed = is_revert;
         let changes = std::mem::take(&mut plan.changes);
         let mut warnings = std::mem::take(&mut plan.warnings);
-        warnings.extend(context.missing_prompts(&plan.shared));
         if self.to.is_partial() && current > 0 && !warnings.is_empty() {
             let known = context.active_warnings(history);
             warnings.retain(|warning| !known.contains(warning));
         }
+        warnings.extend(context.newly_idle_decks(&plan));
         let outcome = ConfigOutcome {
             version,
             changes,
@@ -332,8 +346,15 @@ impl ConfigChange {
         let before = context.merged_rows(&touched);
         let old = Scope::of_rows(&before, &touched).with_document();
         let new = Scope::of_rows(&tables.tenants, &touched).with_document();
-        plan.warnings.extend(new.warnings(&old, context));
+        new.check_slips(&old, context)?;
+        plan.warnings.extend(context.missing_prompts(&plan.shared));
         if let Some(active) = &plan.active {
+            if !plan.warnings.is_empty() {
+                let known = context.active_warnings(history);
+                effects.extend(
+                    plan.warnings.extract_if(.., |warning| !known.contains(warning)).map(doubted),
+                );
+            }
             effects.extend(new.effects(&old, context)?);
             effects.extend(removed_prefixes(active, &plan.shared, context)?);
             effects.extend(restricted_trunks(active, &plan.shared, context)?);
@@ -617,3 +638,8 @@ const EXPIRES_SOON: Duration = Duration::from_secs(24 * 3_600);
 
 /// Counting reads each CDR, so it stops here to keep a plan fast.
 const MAX_COUNTED_CDRS: usize = 250_000;
+
+/// Turns what is valid, but probably not meant, into an effect that needs confirmation.
+pub(crate) fn doubted(warning: String) -> String {
+    format!("looks like a slip: {warning}")
+}

@@ -15,7 +15,7 @@ use holdline_model::{Money, Name, UserCount, counted};
 use holdline_routing::{ApplicationRoute, RecordingPolicy, TrunkRole};
 use holdline_storage::CdrQuery;
 
-use super::{PlanContext, lost_prefixes};
+use super::{PlanContext, conflict, lost_prefixes};
 use crate::error::ClusterApiError;
 
 /// The tenants and resources that a change may affect, as they are before or after it.
@@ -102,21 +102,23 @@ impl<'a> Scope<'a> {
         Ok(kinds.into_iter().flat_map(bounded).collect())
     }
 
-    /// Describes what is valid but probably unintended in the change from `old` to this scope.
-    pub(crate) fn warnings(&self, old: &Self, context: &PlanContext) -> Vec<String> {
-        let mut warnings = similar_tenants(old, self);
-        warnings.extend(bounded(foreign_caller_ids(self, &context.state.numbers())));
-        // The names of removed tenants are not recorded, so any new name may be in the missing CDRs.
-        if !context.state.cdr_gaps().is_empty() {
-            let unchecked = self.only_here(old).into_iter().map(|name| {
-                format!(
-                    "some CDRs are not yet loaded or fetched: if a removed tenant was also named \
-                     \"{name}\", the new one will see its CDRs"
-                )
-            });
-            warnings.extend(bounded(unchecked.collect()));
+    /// Rejects the slips that the change from `old` to this scope introduces. Those that are already
+    /// stored block no other change.
+    pub(crate) fn check_slips(
+        &self,
+        old: &Self,
+        context: &PlanContext,
+    ) -> Result<(), ClusterApiError> {
+        let numbers = context.state.numbers();
+        let slips = |scope: &Self| {
+            [foreign_caller_ids(scope, &numbers), prepaid_with_credit(scope)].concat()
+        };
+        let mut new = slips(self);
+        if !new.is_empty() {
+            let known = BTreeSet::from_iter(slips(old));
+            new.retain(|slip| !known.contains(slip));
         }
-        warnings
+        if new.is_empty() { Ok(()) } else { Err(conflict(bounded(new).join("\n"))) }
     }
 }
 
@@ -226,19 +228,6 @@ fn overridden_rows(old: &Scope<'_>, new: &Scope<'_>) -> Vec<String> {
     moved.filter_map(describe).collect()
 }
 
-/// Describes the new tenants whose names resemble an existing one. `tenant set` creates a tenant, so
-/// a misspelled name would leave the intended one unchanged.
-fn similar_tenants(old: &Scope<'_>, new: &Scope<'_>) -> Vec<String> {
-    let is_numbering = |character: char| character.is_ascii_digit();
-    let describe = |name: &Name| {
-        let similar = old.table.similar(ConfigSection::Tenant, name)?;
-        // Customer numbers resemble each other on purpose.
-        (similar.replace(is_numbering, "") != name.replace(is_numbering, ""))
-            .then(|| format!("this creates tenant \"{name}\"; did you mean \"{similar}\"?"))
-    };
-    new.only_here(old).into_iter().take(MAX_SPELL_CHECKS).filter_map(describe).collect()
-}
-
 /// Describes the default caller IDs of customers that the number table gives to another tenant.
 fn foreign_caller_ids(scope: &Scope<'_>, numbers: &NumberTable) -> Vec<String> {
     let customers = scope.trunks.values().filter(|trunk| trunk.role == TrunkRole::Customer);
@@ -252,11 +241,24 @@ fn foreign_caller_ids(scope: &Scope<'_>, numbers: &NumberTable) -> Vec<String> {
         (owner != tenant.as_str()).then(|| {
             format!(
                 "{kind} \"{name}\" presents {number} as its `inbound.default_caller_id`, but that \
-                 number belongs to tenant \"{owner}\""
+                 number belongs to tenant \"{owner}\": choose one of its own"
             )
         })
     });
     foreign.collect()
+}
+
+/// Describes the tenants that are prepaid and have credit, which cannot both be meant.
+fn prepaid_with_credit(scope: &Scope<'_>) -> Vec<String> {
+    let has_both =
+        |tenant: &&TenantConfig| tenant.is_prepaid && tenant.spend.credit != Some(Money::ZERO);
+    let describe = |tenant: &TenantConfig| {
+        format!(
+            "tenant \"{}\" has both `prepaid = true` and a `credit_limit`: remove one",
+            tenant.name
+        )
+    };
+    scope.tenants().filter(has_both).map(describe).collect()
 }
 
 /// Describes the trunks whose role changes. Adding or removing `tenant` can do that unnoticed.
@@ -383,6 +385,13 @@ fn reused_tenants(
     for name in new.only_here(old) {
         let mut held = context.holdings(name)?;
         held.extend(context.has_cdrs(name).then(|| "CDRs".to_owned()));
+        // The names of removed tenants are not recorded, so any new name may be in the missing CDRs.
+        if !context.state.cdr_gaps().is_empty() {
+            effects.push(format!(
+                "shows tenant \"{name}\" the CDRs of any removed tenant of that name, which cannot be \
+                 ruled out while some CDRs are not yet loaded or fetched"
+            ));
+        }
         let customer = Customer::of_tenant(name);
         let is_suspended = context.state.limits(|table| {
             table.suspension(&customer).is_some() || table.suspended_users(name) > 0
@@ -563,8 +572,5 @@ fn lifted_limits(old: &Scope<'_>, new: &Scope<'_>) -> Vec<String> {
 
 /// The number of lines that describe one kind of effect.
 const MAX_LINES: usize = 20;
-
-/// Each check compares a name with those of many tenants.
-const MAX_SPELL_CHECKS: usize = 8;
 
 const USERS_PER_READ: usize = 1_000;

@@ -23,6 +23,7 @@ use crate::active_config::requirements::NodeSetup;
 use crate::error::ClusterApiError;
 use crate::plan::{
     ConfigOutcome, PlanContext, Scope, Tables, bounded, changed_rows, check_rights, conflict,
+    doubted,
 };
 
 /// An import is not read beyond this many invalid rows.
@@ -49,6 +50,8 @@ pub(super) struct Draft {
     version: u64,
     /// The resources that the new texts lack.
     removals: Vec<String>,
+    /// What is valid in the new texts, but probably not meant.
+    doubts: Vec<String>,
     warnings: Vec<String>,
     /// The last successful check of a draft with more than [`MAX_EDITS`] rows.
     checked: Mutex<Option<Checked>>,
@@ -123,6 +126,7 @@ impl<'a> Drafter<'a> {
             unchanged: 0,
             version: 0,
             removals: Vec::new(),
+            doubts: Vec::new(),
             warnings: Vec::new(),
             checked: Mutex::new(None),
         };
@@ -130,7 +134,8 @@ impl<'a> Drafter<'a> {
             check_rights(change.role, &[ConfigSection::Tenant.header().to_owned()].into())?;
         }
         let setup = NodeSetup { config: &context.config, has_dns };
-        let cipher = SecretCipher::new(&context.config.cluster.key);
+        let cipher =
+            SecretCipher::new(&context.config.cluster.key).in_format(context.state.format());
         let mut drafter = Self { context, setup, cipher, draft };
         match &change.to {
             NewRows::Edited { tenant, edit } => drafter.edit(change, tenant, edit)?,
@@ -293,7 +298,7 @@ impl<'a> Drafter<'a> {
             let describe = |problem: &String| format!("node {node} could not use {problem}");
             return Err(problems.iter().map(describe).collect());
         }
-        self.draft.warnings.extend(warnings);
+        self.draft.doubts.extend(warnings);
         row.text = self.cipher.encrypt(&row.text).into();
         if row.text.len() > MAX_ROW_BYTES {
             return Err(vec![format!(
@@ -386,10 +391,11 @@ impl Draft {
         let before = context.merged_rows(&names);
         let old = Scope::of_rows(&before, &names);
         let new = Scope::of_rows(&tables.tenants, &names);
+        new.check_slips(&old, context)?;
         let mut effects = bounded(self.removals.clone());
         effects.extend(new.effects(&old, context)?);
-        let mut warnings = bounded(self.warnings.clone());
-        warnings.extend(new.warnings(&old, context));
+        effects.extend(bounded(self.doubts.iter().cloned().map(doubted).collect()));
+        let warnings = bounded(self.warnings.clone());
         let version = if self.is_bulk { context.active.revision } else { self.version };
         let mut tenants = BTreeMap::<_, Vec<_>>::new();
         for edit in self.edits.iter().filter(|_| self.is_bulk) {

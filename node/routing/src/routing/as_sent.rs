@@ -41,10 +41,17 @@ impl Routing {
         }
         let is_priced = self.decks.contains_key(&trunk.name)
             || self.sell_terms_of(request.origin.tenant).is_some();
-        if !is_priced && self.barrings_of(request.origin.tenant).next().is_none() {
-            return None;
+        let other = rewritten(route, trunk, called, request);
+        if trunk.role == TrunkRole::Carrier {
+            let is_as_dialed = other.is_none() && route.strip == 0;
+            if is_priced && is_as_dialed && self.has_two_prices(called, trunk, &request.origin) {
+                return Some(Exclusion::TwoPrices);
+            }
+            if self.is_barred_premium(other.as_deref().unwrap_or(called), &request.origin) {
+                return Some(Exclusion::Premium);
+            }
         }
-        let other = rewritten(route, trunk, called, request)?;
+        let other = other?;
         if self.check_barring(&other, &request.origin).is_err() {
             return Some(Exclusion::Barred);
         }

@@ -4,10 +4,13 @@
 //! Invariant: only the called number, the configuration and the route decide. No header or URI
 //! parameter lets a caller claim the status.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::{Dialled, Route, Routing};
-use crate::CallOrigin;
+use holdline_model::Name;
+
+use super::{Dialled, ResolvedRoute, Route, Routing, TrunkRole};
+use crate::{CallOrigin, DialPlan, RouteBy};
 
 impl Routing {
     /// Adds emergency numbers: exact numbers, and prefixes with a trailing `*`.
@@ -17,39 +20,144 @@ impl Routing {
     }
 
     /// Returns whether a call to `uri`, as it is after the inbound rules, is an emergency call: one
-    /// to `urn:service:sos`, 112, 911 or a configured number, or to exactly the prefix of an
-    /// emergency route.
+    /// to `urn:service:sos`, 112, 911, a number of the caller's country or a configured one, or to exactly
+    /// the prefix of an emergency route.
     #[must_use]
     pub fn is_emergency(&self, uri: &str, origin: &CallOrigin<'_>) -> bool {
-        self.is_emergency_by(uri, |number| {
-            self.route_of(number, origin)
-                .is_some_and(|resolved| resolved.route.is_emergency(number))
-        })
-    }
-
-    /// Returns whether `uri` is an emergency number for some caller. This is for screening messages
-    /// before their sender is known, so it ignores inbound rules and route conditions.
-    #[must_use]
-    pub fn is_emergency_number(&self, uri: &str) -> bool {
-        self.is_emergency_by(uri, |number| {
-            self.routes_of(number).any(|resolved| resolved.route.is_emergency(number))
-        })
-    }
-
-    fn is_emergency_by(&self, uri: &str, has_route: impl FnOnce(&str) -> bool) -> bool {
         let Some(number) = Dialled::of(uri).map(|dialled| dialled.number()) else {
             return is_sos(uri);
         };
-        self.is_listed_emergency(&number) || has_route(&number)
+        self.is_listed_emergency(&number, origin)
+            || self.route_of(&number, origin).is_some_and(|found| found.route.is_emergency(&number))
+    }
+
+    /// Returns whether a call to `uri` is an emergency call unless it is for an extension: one to a helpline
+    /// of the caller's country or, if that is not known, to a number that is common for emergencies.
+    pub(super) fn is_presumed_emergency(&self, uri: &str, origin: &CallOrigin<'_>) -> bool {
+        let short = Dialled::of(uri).filter(|dialled| dialled.user.len() <= SHORT_CODE_DIGITS);
+        let Some(number) = short.map(|dialled| dialled.number()) else { return false };
+        if !self.is_presumed_number(&number, origin) {
+            return false;
+        }
+        let trunk = self.named(origin.trunk);
+        let leaves = match self.first_open(self.routes_of(&number), &number, origin) {
+            Some(resolved) => self.leads_to_carrier(resolved),
+            None => self.way_out_for(&number, origin).is_some(),
+        };
+        leaves && trunk.is_none_or(|trunk| trunk.policy.application.is_none())
+    }
+
+    fn is_presumed_number(&self, number: &str, origin: &CallOrigin<'_>) -> bool {
+        let is_known = match self.country_of(origin) {
+            Some(plan) => plan.is_helpline(number),
+            None => COMMON_NUMBERS.contains(&number),
+        };
+        is_known && !self.is_carrier(origin.trunk)
+    }
+
+    /// Returns whether `uri` may be an emergency number for some caller. This is for screening messages
+    /// before their sender is known, so it ignores inbound rules and route conditions.
+    #[must_use]
+    pub fn is_emergency_number(&self, uri: &str) -> bool {
+        let Some(number) = Dialled::of(uri).map(|dialled| dialled.number()) else {
+            return is_sos(uri);
+        };
+        self.is_configured_emergency(&number)
+            || DialPlan::is_emergency_anywhere(&number)
+            || self.routes_of(&number).any(|resolved| resolved.route.is_emergency(&number))
+    }
+
+    /// Like [`Self::is_emergency_number`], and also true if it is one after an access code, or is a helpline.
+    #[must_use]
+    pub fn may_become_emergency(&self, uri: &str) -> bool {
+        let number = Self::number(uri);
+        let mut tails = (0..=MAX_ACCESS_CODE).filter_map(|start| number.get(start..));
+        self.is_emergency_number(uri)
+            || tails.any(|tail| {
+                self.is_configured_emergency(tail)
+                    || DialPlan::is_emergency_anywhere(tail)
+                    || self.home.is_some_and(|plan| plan.is_helpline(tail))
+            })
     }
 
     /// Returns whether a number is an emergency number whichever route it takes.
-    pub(super) fn is_listed_emergency(&self, number: &str) -> bool {
+    pub(super) fn is_listed_emergency(&self, number: &str, origin: &CallOrigin<'_>) -> bool {
+        let is_local = || {
+            let plan = self.country_of(origin);
+            plan.is_some_and(|plan| plan.emergency_numbers().any(|listed| listed == number))
+        };
+        self.is_configured_emergency(number) || (number.len() <= SHORT_CODE_DIGITS && is_local())
+    }
+
+    fn is_configured_emergency(&self, number: &str) -> bool {
         let mut listed = self.emergency_numbers.iter().map(String::as_str).chain(EMERGENCY_NUMBERS);
         listed.any(|pattern| match pattern.strip_suffix('*') {
             Some(prefix) => covers(prefix, number),
             None => number == pattern,
         })
+    }
+
+    /// Returns the route whose carriers get a customer's emergency call that matches no route: that for the
+    /// numbers of its country, or else the most general one.
+    pub(super) fn way_out_for(
+        &self,
+        number: &str,
+        origin: &CallOrigin<'_>,
+    ) -> Option<&ResolvedRoute> {
+        let is_emergency =
+            self.is_listed_emergency(number, origin) || self.is_presumed_number(number, origin);
+        let is_dialed = !matches!(origin.route_by, Some(RouteBy::Ported(Some(_))));
+        if !is_emergency || !is_dialed || self.is_carrier(origin.trunk) {
+            return None;
+        }
+        let domestic =
+            self.country_of(origin).map(|plan| format!("+{}", plan.code)).unwrap_or_default();
+        let open = self.routes.iter().filter(|resolved| {
+            resolved.route.when.unmet(origin).is_none() && self.leads_to_carrier(resolved)
+        });
+        let emergency = open.clone().find(|resolved| resolved.route.emergency);
+        emergency
+            .or_else(|| open.clone().find(|resolved| domestic.starts_with(&resolved.route.prefix)))
+            .or_else(|| open.min_by_key(|resolved| resolved.route.prefix.len()))
+    }
+
+    fn leads_to_carrier(&self, resolved: &ResolvedRoute) -> bool {
+        let mut trunks =
+            self.groups.get(resolved.group).into_iter().flat_map(|group| self.members(group));
+        trunks.any(|trunk| trunk.role == TrunkRole::Carrier)
+    }
+
+    /// Returns the emergency numbers whose calls, of any caller, have no usable trunk but `trunk`.
+    #[must_use]
+    pub fn emergencies_only_on(
+        &self,
+        trunk: &str,
+        is_disabled: &dyn Fn(&Name) -> bool,
+    ) -> Vec<String> {
+        let is_last = |resolved: &ResolvedRoute| {
+            let members =
+                self.groups.get(resolved.group).into_iter().flat_map(|group| self.members(group));
+            let usable = members.map(|member| &member.name).filter(|name| !is_disabled(name));
+            usable.map(Name::as_str).eq([trunk])
+        };
+        let origin = CallOrigin::default();
+        let depends_on_it = |number: &&str| {
+            let routes = self.routes_of(number).filter(|found| found.route.application.is_none());
+            // A route without conditions hides those that follow it.
+            for resolved in routes {
+                if is_last(resolved) || resolved.route.when.count() == 0 {
+                    return is_last(resolved);
+                }
+            }
+            self.way_out_for(number, &origin).is_some_and(is_last)
+        };
+        let routed = self.routes.iter().filter(|resolved| resolved.route.emergency);
+        let routed = routed.map(|resolved| resolved.route.prefix.as_str());
+        let listed = self.emergency_numbers.iter().map(|number| number.trim_end_matches('*'));
+        let local = self.home.into_iter().flat_map(DialPlan::emergency_numbers);
+        let mut numbers: BTreeSet<&str> = EMERGENCY_NUMBERS.into_iter().chain(local).collect();
+        numbers.extend(routed.chain(listed));
+        numbers.into_iter().filter(depends_on_it).map(str::to_owned).collect()
     }
 
     /// Returns the number to dial for `urn:service:sos`, preferring one that has an emergency
@@ -66,7 +174,9 @@ impl Routing {
         let listed = self.emergency_numbers.iter().filter(|number| !number.ends_with('*'));
         let mut all = EMERGENCY_NUMBERS.into_iter().chain(listed.map(String::as_str));
         let has_route = |number: &&str| self.route_of(number, origin).is_some();
-        numbers.find(is_served).or_else(|| all.find(has_route)).unwrap_or(first)
+        // North America lists 112 as well, but only its mobile networks know it.
+        let local = self.country_of(origin).filter(|plan| plan.code == "1").map(|_| "911");
+        numbers.find(is_served).or(local).or_else(|| all.find(has_route)).unwrap_or(first)
     }
 }
 
@@ -95,6 +205,12 @@ const SOS: &str = "urn:service:sos";
 
 /// The numbers that always count, as on every mobile phone (3GPP TS 22.101 section 10.1.1).
 pub const EMERGENCY_NUMBERS: [&str; 2] = ["112", "911"];
+
+/// The further numbers that a mobile phone without a SIM card accepts (the same section).
+const COMMON_NUMBERS: [&str; 6] = ["000", "08", "110", "118", "119", "999"];
+
+/// The most digits that a PBX dials for an outside line.
+const MAX_ACCESS_CODE: usize = 2;
 
 /// Maximum length of a short code. An emergency short code is never translated.
 pub(super) const SHORT_CODE_DIGITS: usize = 6;

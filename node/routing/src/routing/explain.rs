@@ -90,6 +90,12 @@ impl Selector {
                 (Some(Exclusion::Ambiguous), _) => {
                     "is skipped: the number is too long, or can be read in more than one way"
                 }
+                (Some(Exclusion::TwoPrices), _) => {
+                    "is skipped: it may read the number as a national one, at another price"
+                }
+                (Some(Exclusion::Premium), _) => {
+                    "is skipped: the number is a satellite or foreign premium number"
+                }
                 (Some(Exclusion::Barred), _) => {
                     "is skipped: the rules for it yield a barred number"
                 }

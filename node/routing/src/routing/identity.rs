@@ -3,13 +3,16 @@
 //! Each lookup takes a few candidates from the index, which stand for all trunks that are alike in what
 //! it compares, and ranks them by [`Trunk::claims`].
 //!
-//! Invariant: a row's trunk never wins a tie against the document's, and one that is identified by DNS
-//! never wins against a configured address or network. A customer controls its host name.
+//! Invariant: a row's trunk never wins a tie against the document's.
+//!
+//! Invariant: a customer controls its host name, so that never takes an address from another tenant: not a
+//! configured one, and not one that another host name had first.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 
 use holdline_sip::digest::Credentials;
 use holdline_sip::locate::LocateRequest;
+use holdline_sip::message::Uri;
 
 use super::hosts::listeners_at;
 use super::index::{Listed, TrunkIndex};
@@ -196,6 +199,38 @@ impl Routing {
         found.find(|listed| !is_row_by_dns(listed)).map(Listed::trunk)
     }
 
+    /// Returns the trunks that have lost an address to another tenant or a carrier, because only their host
+    /// name puts them there, and then one that has kept it. `None` if there is no such conflict.
+    #[must_use]
+    pub fn contest(&self, address: IpAddr, names: &dyn Names) -> Option<(Vec<&Trunk>, &Trunk)> {
+        let sender = Sender::from(address);
+        let search = Search::new(&sender, names);
+        let is_match = |trunk: &Trunk| trunk.claims(&sender, names).is_some();
+        let mut found = self.candidates(&search, &self.kinds(), &is_match);
+        let kept = without_latecomers(found.clone(), &sender, names);
+        found.retain(|listed| !kept.contains(listed));
+        let holder =
+            kept.into_iter().map(Listed::trunk).max_by_key(|trunk| trunk.claims(&sender, names))?;
+        (!found.is_empty()).then(|| (found.into_iter().map(Listed::trunk).collect(), holder))
+    }
+
+    /// Returns the trunk of the document that a call for `uri` comes from, if it has arrived on `trunk` and
+    /// names the host that we advertise to another one at the same address. Microsoft Teams sends the calls of
+    /// all its tenants from the same servers, and distinguishes them only so.
+    #[must_use]
+    pub fn advertised_to<'a>(&'a self, trunk: &'a Trunk, uri: &str) -> &'a Trunk {
+        if trunk.policy.proof.by_certificate.is_none() || self.index.named(&trunk.name).is_none() {
+            return trunk;
+        }
+        let Ok(Uri { host, .. }) = Uri::parse(uri) else { return trunk };
+        let is_named = |other: &Trunk| {
+            let advertised = other.policy.local.advertise.as_deref().unwrap_or_default();
+            other.address == trunk.address
+                && advertised.split(':').next().is_some_and(|name| name.eq_ignore_ascii_case(host))
+        };
+        [trunk].into_iter().chain(self.trunks()).find(|other| is_named(other)).unwrap_or(trunk)
+    }
+
     /// Returns the best claim to a sender, and a sample of the trunks that have it.
     fn best_sources(&self, sender: &Sender, names: &dyn Names) -> (Option<Claim>, Vec<&Trunk>) {
         let claim = |trunk: &Trunk| trunk.claims(sender, names);
@@ -323,13 +358,53 @@ fn best_of<R: Ord>(found: Vec<&Listed>, rank: impl Fn(&Trunk) -> Option<R>) -> O
     best.map(Listed::trunk)
 }
 
-/// Removes the rows' trunks whose host name would take a sender out of another trunk's network, because
-/// it counts as a single address.
-fn without_captors<'a>(
+/// Removes the customers' trunks that only their host name puts at an address of another tenant or a carrier.
+fn without_latecomers<'a>(
     mut found: Vec<&'a Listed>,
     sender: &Sender,
     names: &dyn Names,
 ) -> Vec<&'a Listed> {
+    let trunks = || found.iter().copied().map(Listed::trunk);
+    if found.len() < 2 || !trunks().any(is_by_own_name) {
+        return found;
+    }
+    let is_configured = |trunk: &&Trunk| {
+        let is_there = trunk.sources.is_empty()
+            || trunk.networks().any(|block| block.contains(sender.address));
+        trunk.policy.proof.by_source && !is_by_own_name(trunk) && is_there
+    };
+    let mut holders: Vec<&Trunk> = trunks().filter(is_configured).collect();
+    for host in names.hosts_at(sender.address.to_canonical()) {
+        if holders.is_empty() {
+            holders.extend(
+                trunks().filter(|trunk| is_by_own_name(trunk) && trunk.host_name() == Some(&host)),
+            );
+        }
+    }
+    found.retain(|listed| {
+        let trunk = listed.trunk();
+        !is_by_own_name(trunk) || holders.iter().any(|holder| holder.is_customer_of(&trunk.tenant))
+    });
+    found
+}
+
+/// Returns whether a customer's sources are the addresses of its host name, and it needs no certificate.
+pub(super) fn is_by_own_name(trunk: &Trunk) -> bool {
+    trunk.role == TrunkRole::Customer
+        && trunk.policy.proof.by_source
+        && trunk.policy.proof.by_certificate.is_none()
+        && trunk.sources.is_empty()
+        && trunk.host_name().is_some()
+}
+
+/// Removes the latecomers, and the rows' trunks whose host name would take a sender out of another trunk's
+/// network, because it counts as a single address.
+fn without_captors<'a>(
+    found: Vec<&'a Listed>,
+    sender: &Sender,
+    names: &dyn Names,
+) -> Vec<&'a Listed> {
+    let mut found = without_latecomers(found, sender, names);
     let is_captor = |listed: &Listed| {
         is_row_by_dns(listed) && listed.trunk().policy.proof.by_certificate.is_none()
     };

@@ -9,7 +9,7 @@ use holdline_model::{Cause, DialedNumber, EndReason, Name, NumberForward};
 
 use super::emergency::SHORT_CODE_DIGITS;
 use super::{Dialled, Forward, Routing, with_number};
-use crate::{CallOrigin, RouteBy, RuleStage, Rules, Steps};
+use crate::{Barring, CallOrigin, RouteBy, RuleStage, Rules, Steps};
 
 /// A call as received.
 #[derive(Clone, Copy, Debug)]
@@ -63,21 +63,26 @@ impl Routing {
         }
     }
 
-    /// Returns the inbound rules of a tenant's users. Their `verifies_forwarding` also holds for its
-    /// trunks.
+    /// Returns the inbound rules of a tenant's users.
     #[must_use]
     pub fn tenant_rules(&self, tenant: &str) -> &Rules {
         let of_row = || self.rows.get(tenant)?.user_rules.as_deref();
-        self.user_rules.get(tenant).or_else(of_row).unwrap_or(Rules::NONE)
+        self.user_rules.get(tenant).or_else(of_row).unwrap_or(&self.common_rules)
     }
 
     /// Applies the called-number rules to a URI. Returns `None` if the number is unchanged.
     #[must_use]
     pub fn translated(uri: &str, rules: &Rules) -> Option<String> {
-        rules.callee.first()?;
-        let number = Dialled::of(uri)?.number();
+        if rules.callee.is_empty() && rules.country.is_none() {
+            return None;
+        }
+        let dialled = Dialled::of(uri)?;
+        let number = dialled.number();
         let new = rules.called(&number);
-        (new != number).then(|| with_number(uri, &new))
+        // The rules have seen the number without separators and escapes, and so must the carrier.
+        let is_respelled =
+            DialedNumber::new(&number).is_number() && !dialled.user.starts_with(&number);
+        (new != number || is_respelled).then(|| with_number(uri, &new))
     }
 
     /// Returns whether [`Routing::screen`] will find an emergency call. Overload control needs this
@@ -98,11 +103,13 @@ impl Routing {
         origin: &CallOrigin<'_>,
     ) -> (Option<String>, bool) {
         // Only short codes skip translation: 911234567890 may be an ordinary number in India.
-        let stays = || {
-            Self::number(call.uri).len() <= SHORT_CODE_DIGITS && self.is_emergency(call.uri, origin)
+        let is_emergency = |uri: &str| {
+            self.is_emergency(uri, origin)
+                || (!call.is_to_user && self.is_presumed_emergency(uri, origin))
         };
+        let stays = || Self::number(call.uri).len() <= SHORT_CODE_DIGITS && is_emergency(call.uri);
         let uri = Self::translated(call.uri, call.dialled_by.unwrap_or(rules)).filter(|_| !stays());
-        let is_emergency = self.is_emergency(uri.as_deref().unwrap_or(call.uri), origin);
+        let is_emergency = is_emergency(uri.as_deref().unwrap_or(call.uri));
         (uri, is_emergency)
     }
 
@@ -124,7 +131,7 @@ impl Routing {
         steps: &mut Steps,
     ) -> ScreenedCall {
         if !self.has_rules() {
-            let is_emergency = self.is_emergency(call.uri, &call.origin);
+            let (_, is_emergency) = self.called(call, Rules::NONE, &call.origin);
             return ScreenedCall { is_emergency, ..ScreenedCall::default() };
         }
         let rules = self.inbound_rules(call.origin.trunk, call.origin.tenant);
@@ -154,6 +161,20 @@ impl Routing {
         }
         let called = DialedNumber::new(&called);
         let called = if call.is_to_user { called.as_name() } else { called };
+        // A barring may have been written for the numbers as they were before the sender had a country.
+        let dialled_by = call.dialled_by.unwrap_or(rules);
+        let as_received = dialled_by.country.is_some().then(|| Self::number(call.uri));
+        let written = as_received.as_deref().map(|number| dialled_by.called_as_written(number));
+        let written = written.as_deref().map_or(called, DialedNumber::new);
+        let bars = |barring: &&Barring, origin: &CallOrigin<'_>| {
+            let is_national = written.as_str() != called.as_str();
+            if !is_national {
+                return barring.bars(origin, called);
+            }
+            let spellings = [called, written];
+            spellings.iter().any(|number| barring.bars(origin, *number))
+                && !spellings.iter().any(|number| barring.except.contains(number.as_str()))
+        };
         let asserted = call
             .asserted
             .iter()
@@ -161,7 +182,7 @@ impl Routing {
         let barring =
             [Cow::Borrowed(origin.caller)].into_iter().chain(asserted).find_map(|caller| {
                 let origin = CallOrigin { caller: &caller, ..origin };
-                self.barrings_of(origin.tenant).find(|barring| barring.bars(&origin, called))
+                self.barrings_of(origin.tenant).find(|barring| bars(barring, &origin))
             });
         let may_stay_inside = shown.is_none()
             && barring.is_none()

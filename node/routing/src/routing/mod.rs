@@ -13,6 +13,7 @@ mod announcements;
 mod application;
 mod as_sent;
 mod cost;
+mod country;
 mod delivery;
 mod destination;
 mod dialled;
@@ -47,7 +48,9 @@ use std::sync::Arc;
 
 use dialled::Dialled;
 use emergency::is_sos;
+use holdline_model::access::SELFTEST_TENANT;
 use holdline_model::media::MediaPolicy;
+use holdline_model::tenant::DEFAULT_TENANT;
 use holdline_model::{CallRecord, DialedNumber, Name, Target, TrunkTerms, limits};
 use index::{Listed, TrunkIndex, TrunkList};
 use keys::Place;
@@ -55,7 +58,7 @@ use rand::SeedableRng as _;
 use rand_xoshiro::SplitMix64;
 use tenant::Rows;
 
-use crate::{Barring, CallOrigin, RouteBy, RoutedNumbers, Rules};
+use crate::{Barring, CallOrigin, DialPlan, RouteBy, RoutedNumbers, Rules};
 
 pub use account::{AccountHeader, TrunkAccount};
 pub use announcements::{Announcements, DocumentAnnouncements, Occasion, TenantAnnouncements};
@@ -109,6 +112,8 @@ pub struct Routing {
     domain_tenants: Arc<BTreeMap<String, Name>>,
     /// The route of the calls that go directly to a trunk. It has no rules.
     direct: Arc<Route>,
+    /// The same for the emergency calls that match no route.
+    emergency_route: Arc<Route>,
     applications: Arc<BTreeMap<Name, ApplicationRoute>>,
     barrings: Arc<Vec<Barring>>,
     /// Barrings by profile name.
@@ -118,6 +123,14 @@ pub struct Routing {
     emergency_numbers: Arc<Vec<String>>,
     /// Inbound rules for calls from local users, by tenant.
     user_rules: Arc<BTreeMap<Name, Rules>>,
+    /// The same for the tenants that have none of their own.
+    common_rules: Arc<Rules>,
+    /// The country of the callers that have none of their own.
+    home: Option<&'static DialPlan>,
+    /// Whether satellite and foreign premium numbers need [`Rules::allows_premium`].
+    bars_premium: bool,
+    /// The positions in `routes` of those whose rules remove headers.
+    removing_routes: Arc<Vec<usize>>,
     /// Whether any trunk or route has rules.
     has_document_rules: bool,
     version: u64,
@@ -244,7 +257,10 @@ impl Routing {
         let users = resolved.iter().filter_map(|resolved| resolved.route.user.as_ref());
         let domains = users.map(|user| Name::from(user.domain()));
         let routed_names = members.map(|member| member.trunk.clone()).chain(domains).collect();
+        let removes = |at: &usize| resolved[*at].route.rules.removed_headers().next().is_some();
+        let removing_routes = Arc::new((0..resolved.len()).filter(removes).collect());
         let mut routing = Self {
+            removing_routes,
             trunks,
             index,
             groups: Arc::new(resolved_groups),
@@ -252,6 +268,10 @@ impl Routing {
             by_prefix: Arc::new(by_prefix),
             routed_names: Arc::new(routed_names),
             direct: Arc::new(Route { name: Some("(number table)".into()), ..Route::default() }),
+            emergency_route: Arc::new(Route {
+                name: Some("(emergency)".into()),
+                ..Route::default()
+            }),
             has_document_rules,
             ..Self::default()
         };
@@ -298,6 +318,27 @@ impl Routing {
             || !self.barrings.is_empty()
             || !self.profile_barrings.is_empty()
             || !self.user_rules.is_empty()
+            || self.common_rules.country.is_some()
+    }
+
+    /// Returns the patterns of the headers that the rules of a route or of some trunks remove.
+    #[must_use]
+    pub fn removed_headers(&self, route: Option<&Name>, trunks: [Option<&Name>; 2]) -> Vec<&str> {
+        let removing = self.removing_routes.iter().filter_map(|at| self.routes.get(*at));
+        let taken =
+            removing.filter(|resolved| Some(resolved.route.id()) == route.map(Name::as_str));
+        let trunks = trunks.into_iter().flatten().filter_map(|name| self.trunk(name));
+        let of_trunks = trunks.flat_map(|trunk| [&trunk.policy.inbound, &trunk.policy.outbound]);
+        let rules = taken.map(|resolved| &resolved.route.rules).chain(of_trunks);
+        rules.flat_map(Rules::removed_headers).collect()
+    }
+
+    /// Returns whether there is any tenant besides `default`.
+    #[must_use]
+    pub fn has_tenants(&self) -> bool {
+        let is_built_in = |name: &Name| [DEFAULT_TENANT, SELFTEST_TENANT].contains(&name.as_str());
+        !self.rows.is_empty()
+            || self.document_tenants.as_ref().is_some_and(|names| !names.iter().all(is_built_in))
     }
 
     /// Returns the document's trunks in configuration order. All other lookups also cover the rows.
@@ -446,9 +487,14 @@ impl Routing {
         } else if let Some(RouteBy::User(_) | RouteBy::Application(_)) = origin.route_by {
             return None;
         } else {
-            let found = self.route_of(&origin.routing_number(dialled.number()), origin);
-            let ResolvedRoute { route, group } =
-                found.filter(|resolved| resolved.route.has_trunks())?;
+            let number = origin.routing_number(dialled.number());
+            let (route, group) = match self.route_of(&number, origin) {
+                Some(ResolvedRoute { route, group }) => {
+                    route.has_trunks().then_some((route, group))?
+                }
+                // The rules of that route are written for other numbers.
+                None => (&*self.emergency_route, &self.way_out_for(&number, origin)?.group),
+            };
             FoundRoute { index: Some(*group), group: self.groups.get(*group)?, route }
         };
         Some((found, dialled))

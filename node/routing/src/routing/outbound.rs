@@ -12,6 +12,10 @@ pub(super) enum Exclusion {
     Reach,
     /// It is a carrier that could read the called number in more than one way, or the number is too long.
     Ambiguous,
+    /// It is a carrier that could read the called number as a national one, which has another price.
+    TwoPrices,
+    /// It is a carrier, and the tenant may not call satellite and foreign premium numbers.
+    Premium,
     /// Its rules or the route's turn the called number into a barred one.
     Barred,
     /// Its rules or the route's turn the called number into another than the one that is priced.

@@ -47,7 +47,7 @@ impl Routing {
             }
             closed = closed.or(Some(resolved));
         }
-        closed.filter(|_| is_dialed && self.is_listed_emergency(number))
+        closed.filter(|_| is_dialed && self.is_listed_emergency(number, origin))
     }
 
     /// Returns whether a route leads to a party that the caller may reach. The tenant of a user is

@@ -8,7 +8,6 @@ use holdline_model::Name;
 use holdline_model::audio::Sound;
 use holdline_model::number::{NumberRange, PhoneNumber};
 use holdline_model::recording::Channels;
-use holdline_model::tenant::DEFAULT_TENANT;
 
 use super::Routing;
 
@@ -51,13 +50,12 @@ pub struct DocumentRecording {
 pub struct TenantRecording<'a> {
     own: Option<&'a RecordingPolicy>,
     common: &'a RecordingPolicy,
-    is_operator: bool,
 }
 
 impl RecordingPolicy {
     /// The default of [`Self::retention`].
     pub const RETENTION: Duration = Duration::from_secs(30 * 86_400);
-    /// The default of [`Self::quota_bytes`] for all tenants but the operator's own.
+    /// The default of [`Self::quota_bytes`].
     const QUOTA_BYTES: u64 = 10_000_000_000;
 
     /// Returns `false` if the table makes no call be recorded.
@@ -109,11 +107,10 @@ impl<'a> TenantRecording<'a> {
         self.tables().find_map(|table| table.retention).unwrap_or(RecordingPolicy::RETENTION)
     }
 
-    /// Returns how much audio the tenant may have in the store, or `None` if there is no limit.
+    /// Returns how much audio the tenant may have in the store.
     #[must_use]
-    pub fn quota_bytes(self) -> Option<u64> {
-        let default = (!self.is_operator).then_some(RecordingPolicy::QUOTA_BYTES);
-        self.tables().find_map(|table| table.quota_bytes).or(default)
+    pub fn quota_bytes(self) -> u64 {
+        self.tables().find_map(|table| table.quota_bytes).unwrap_or(RecordingPolicy::QUOTA_BYTES)
     }
 
     fn tables(self) -> impl Iterator<Item = &'a RecordingPolicy> {
@@ -143,6 +140,6 @@ impl Routing {
         let DocumentRecording { common, tenants } = &*self.recording;
         let of_row = || self.rows.get(tenant)?.recording.as_deref();
         let own = tenants.get(tenant).or_else(of_row);
-        TenantRecording { own, common, is_operator: tenant == DEFAULT_TENANT }
+        TenantRecording { own, common }
     }
 }

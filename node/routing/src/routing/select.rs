@@ -227,6 +227,15 @@ impl Selector {
         match members.try_fold(Exclusion::Reach, |why, trunk| Some(why.max(exclusion(trunk)?))) {
             None => {}
             Some(Exclusion::Reach | Exclusion::Ambiguous) => return Err(TrunkChoice::NoRoute),
+            Some(Exclusion::TwoPrices) => {
+                let text = "the number may be national or international: dial it with its prefix, \
+                            or set `country`";
+                return Err(TrunkChoice::Rejected(EndReason::Barred.cause_with(484, text)));
+            }
+            Some(Exclusion::Premium) => {
+                let text = "satellite and foreign premium numbers need `allow_premium`";
+                return Err(TrunkChoice::Rejected(EndReason::Barred.cause_with(403, text)));
+            }
             Some(Exclusion::Barred) => {
                 let cause = routing
                     .members(found.group)

@@ -2,10 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use holdline_model::number::NumberTable;
+use holdline_model::number::{NumberTable, NumberTarget};
 use holdline_model::{Aor, DialedNumber, Millis, Name, StirResult, Target};
 
-use super::Schedule;
+use super::{DialPlan, Schedule};
+
+/// The most entries of a tenant among which a number for one of its parties is looked for.
+const MAX_SEARCHED_ENTRIES: usize = 4_096;
 
 /// The properties of a call that conditions test.
 #[derive(Clone, Copy, Debug, Default)]
@@ -74,6 +77,15 @@ impl RoutedNumbers {
         heads.find_map(|head| self.owners.get(head))
     }
 
+    /// Returns a prefix of a tenant that is long enough to be a number.
+    fn number_of(&self, tenant: &str) -> Option<&str> {
+        let is_number = |prefix: &str| prefix.strip_prefix('+').is_some_and(DialPlan::is_possible);
+        let prefixes = self.owners.keys().map(String::as_str);
+        prefixes
+            .filter(|prefix| is_number(prefix) && self.owns(tenant, prefix))
+            .max_by_key(|prefix| prefix.len())
+    }
+
     fn owns(&self, tenant: &str, number: &str) -> bool {
         let owners = self.owners_of(number);
         owners.is_some_and(|owners| owners.iter().any(|owner| owner.as_str() == tenant))
@@ -101,14 +113,23 @@ impl<'a> CallOrigin<'a> {
         others.iter().all(|other| other == first).then_some(first.as_str())
     }
 
-    /// Returns whether a text is a full number in E.164 that neither the number table nor a route gives
-    /// to any customer. In another format, it could be one of theirs.
+    /// Returns a number that the call's tenant owns, preferably one that leads to `party`, which is the
+    /// name of a user or a trunk.
     #[must_use]
-    pub fn is_outside(&self, text: &str) -> bool {
-        let Ok(number) = text.parse() else { return false };
-        text.len() > DialedNumber::MIN_DIGITS
-            && self.numbers.is_none_or(|table| table.get(number).is_none())
-            && self.routed.is_none_or(|routed| routed.owners_of(text).is_none())
+    pub fn own_number(&self, party: &str) -> Option<String> {
+        let leads_there = |target: &NumberTarget<'_>| match target {
+            NumberTarget::User(name) | NumberTarget::Pbx(name) | NumberTarget::Trunk(name) => {
+                name == party
+            }
+            NumberTarget::Application(_) | NumberTarget::Number(_) => false,
+        };
+        let own = || self.numbers.into_iter().flat_map(|table| table.of_tenant(self.tenant));
+        let mut searched = own().take(MAX_SEARCHED_ENTRIES);
+        match searched.find(|entry| entry.targets.iter().any(leads_there)).or_else(|| own().next())
+        {
+            Some(entry) => Some(entry.range.first.to_string()),
+            None => self.routed?.number_of(self.tenant).map(str::to_owned),
+        }
     }
 
     /// Returns the origin of a call that a number of `tenant` forwards. The owner has chosen the
@@ -206,6 +227,11 @@ impl NumberSet {
     #[must_use]
     pub fn contains(&self, number: &str) -> bool {
         self.written.contains(number)
+    }
+
+    /// Returns the exact entries.
+    pub fn numbers(&self) -> impl Iterator<Item = &str> {
+        self.written.numbers.iter().map(String::as_str)
     }
 
     /// Returns true if an entry is another spelling of an international number, or of its prefix.

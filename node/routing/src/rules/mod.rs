@@ -5,6 +5,7 @@
 
 mod barring;
 mod conditions;
+mod dial_plan;
 mod error;
 mod number;
 mod schedule;
@@ -14,6 +15,7 @@ use std::time::Duration;
 
 pub use barring::Barring;
 pub use conditions::{CallOrigin, Conditions, NumberSet, RouteBy, RoutedNumbers, UserDestination};
+pub use dial_plan::DialPlan;
 pub use error::RuleError;
 pub use number::{Country, NumberEdit, NumberFormat, NumberRule, Replacement, is_dialable};
 pub use schedule::{Schedule, TimeWindow, parse_time};
@@ -29,9 +31,11 @@ pub struct Rules {
     pub caller_ids: Option<NumberSet>,
     /// Replaces a calling number that is not allowed. If `None`, such a call does not pass.
     pub default_caller_id: Option<String>,
-    /// Whether a customer presents another's number only while it forwards an active call from that
-    /// number. Otherwise its word is taken that it forwards such a call.
-    pub verifies_forwarding: bool,
+    /// The sender's country. After the translations, its dial plan turns a number into E.164, unless one
+    /// of them names a country itself. Only inbound rules have one.
+    pub country: Option<Country>,
+    /// Whether a tenant may call satellite and foreign premium numbers. Only its users' rules say so.
+    pub allows_premium: bool,
     /// Header rules for the INVITE, applied in order.
     pub headers: Vec<HeaderAction>,
     pub hosts: Hosts,
@@ -87,7 +91,8 @@ impl Rules {
         caller: Vec::new(),
         caller_ids: None,
         default_caller_id: None,
-        verifies_forwarding: false,
+        country: None,
+        allows_premium: false,
         headers: Vec::new(),
         hosts: Hosts { from: None, to: None, asserted: None },
         user_phone: false,
@@ -100,13 +105,40 @@ impl Rules {
     /// Translates a calling number without screening it.
     #[must_use]
     pub fn translated_caller<'a>(&self, number: &'a str) -> Cow<'a, str> {
-        number::translate(&self.caller, number)
+        self.translate(&self.caller, number)
     }
 
     /// Translates a called number.
     #[must_use]
     pub fn called<'a>(&self, number: &'a str) -> Cow<'a, str> {
+        self.translate(&self.callee, number)
+    }
+
+    /// Like [`Rules::called`], without the dial plan of `country`.
+    pub(crate) fn called_as_written<'a>(&self, number: &'a str) -> Cow<'a, str> {
         number::translate(&self.callee, number)
+    }
+
+    fn translate<'a>(&self, rules: &[NumberRule], number: &'a str) -> Cow<'a, str> {
+        let number = number::translate(rules, number);
+        let Some(country) = &self.country else { return number };
+        if number.starts_with('+') || rules.iter().any(|rule| rule.country().is_some()) {
+            return number;
+        }
+        country.to_e164(&number).map_or(number, Cow::Owned)
+    }
+
+    /// Returns the countries that the translations of called numbers name.
+    pub fn named_countries(&self) -> impl Iterator<Item = &'static DialPlan> {
+        self.callee.iter().filter_map(|rule| rule.country()?.plan)
+    }
+
+    /// Returns the patterns of the headers that the rules remove.
+    pub fn removed_headers(&self) -> impl Iterator<Item = &str> {
+        self.headers.iter().filter_map(|action| match action {
+            HeaderAction::Remove(pattern) => Some(pattern.as_str()),
+            HeaderAction::Set { .. } | HeaderAction::Copy { .. } => None,
+        })
     }
 
     /// Translates and screens a calling number. Returns `None` if it is not allowed.
@@ -130,12 +162,12 @@ impl Rules {
         let otherwise = self.default_caller_id.as_deref();
         match stage {
             RuleStage::Inbound => {
-                let number = number::translate(&self.caller, number);
+                let number = self.translated_caller(number);
                 if is_allowed(&number) { Some(number) } else { otherwise.map(Cow::Borrowed) }
             }
             RuleStage::Route | RuleStage::Outbound => {
                 let number = if is_allowed(number) { number } else { otherwise? };
-                Some(number::translate(&self.caller, number))
+                Some(self.translated_caller(number))
             }
         }
     }

@@ -5,9 +5,10 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
+use holdline_model::DialedNumber;
 use regex::bytes::{Regex, RegexBuilder};
 
-use super::RuleError;
+use super::{DialPlan, RuleError};
 
 /// One step of a translation.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -46,15 +47,17 @@ pub enum NumberFormat {
     National,
 }
 
-/// The dial plan of a country.
+/// How numbers are dialed in a country.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Country {
+    /// `None` for a calling code that is not assigned.
+    pub plan: Option<&'static DialPlan>,
     /// Country calling code, without `+`.
-    pub code: String,
+    pub code: Cow<'static, str>,
     /// Trunk prefix for national numbers. May be empty.
-    pub national_prefix: String,
+    pub national_prefix: Cow<'static, str>,
     /// Prefix for international calls.
-    pub international_prefix: String,
+    pub international_prefix: Cow<'static, str>,
 }
 
 /// A regular expression and its replacement.
@@ -91,8 +94,12 @@ impl NumberRule {
     /// Returns a number in E.164, if this rule reads it by the dial plan of a country.
     pub(crate) fn read(&self, number: &str) -> Option<String> {
         let NumberEdit::Format(_, country) = &self.edit else { return None };
-        let whole = country.read(number).filter(|_| number.starts_with(&self.prefix))?;
-        Some(country.write(&whole, NumberFormat::E164))
+        country.to_e164(number).filter(|_| number.starts_with(&self.prefix))
+    }
+
+    /// Returns the country by whose dial plan the rule reads numbers.
+    pub(super) const fn country(&self) -> Option<&Country> {
+        if let NumberEdit::Format(_, country) = &self.edit { Some(country) } else { None }
     }
 
     /// Returns the new number, or `None` if the rule does not match or would leave an empty number.
@@ -110,39 +117,81 @@ impl NumberRule {
 }
 
 impl Country {
-    /// Uses the prefixes 0 and 00 that ITU-T recommends; in North America, no prefix and 011.
+    /// Returns the main country with a calling code. An unassigned code gets the prefixes 0 and 00, which
+    /// ITU-T recommends.
     #[must_use]
     pub fn new(code: u64) -> Self {
-        let (national, international) = if code == 1 { ("", "011") } else { ("0", "00") };
-        Self {
-            code: code.to_string(),
-            national_prefix: national.to_owned(),
-            international_prefix: international.to_owned(),
+        let code = code.to_string();
+        match DialPlan::of_code(&code).first() {
+            Some(plan) => Self::of(plan),
+            None => Self {
+                plan: None,
+                code: code.into(),
+                national_prefix: "0".into(),
+                international_prefix: "00".into(),
+            },
         }
+    }
+
+    #[must_use]
+    pub fn of(plan: &'static DialPlan) -> Self {
+        Self {
+            plan: Some(plan),
+            code: plan.code.into(),
+            // The 1 of North America is optional, and is read as its country code.
+            national_prefix: if plan.code == "1" { "" } else { plan.trunk }.into(),
+            international_prefix: plan.exit.into(),
+        }
+    }
+
+    /// Returns a number in E.164, or `None` if it has no international form.
+    pub(super) fn to_e164(&self, number: &str) -> Option<String> {
+        Some(self.write(&self.read(number)?, NumberFormat::E164))
     }
 
     /// Returns the country code and national number as digits. Returns `None` for short codes and
     /// local numbers, which have no international form.
     fn read(&self, number: &str) -> Option<String> {
-        let whole =
-            number.strip_prefix('+').or_else(|| number.strip_prefix(&self.international_prefix));
-        if let Some(whole) = whole {
+        let after_exit = || match self.plan.filter(|plan| plan.exit == self.international_prefix) {
+            Some(plan) => plan.without_exit(number),
+            None => number.strip_prefix(&*self.international_prefix),
+        };
+        if let Some(whole) = number.strip_prefix('+').or_else(after_exit) {
             // No country code starts with 0. Written as digits, +00882 would be dialed as +882.
             return (whole.len() > 1 && !whole.starts_with('0')).then(|| whole.to_owned());
         }
-        let (national, least) = match (self.code.as_str(), self.national_prefix.as_str()) {
-            // North American numbers have ten digits, with an optional leading 1.
-            ("1", _) => (number.trim_prefix('1'), 10),
-            (_, "") => (number, 7),
-            (_, prefix) => (number.strip_prefix(prefix)?, 4),
+        let (digits, rest) = number.split_at(number.bytes().take_while(u8::is_ascii_digit).count());
+        Some([&*self.code, &*self.national_number(digits)?, rest].concat())
+    }
+
+    /// Returns the national number that digits without an international prefix stand for.
+    fn national_number<'a>(&self, digits: &'a str) -> Option<Cow<'a, str>> {
+        let is_full = |national: &str| match self.plan {
+            _ if self.code == "1" => national.len() == 10 && !national.starts_with(['0', '1']),
+            Some(plan) => plan.is_national(national),
+            None => national.len() >= DialedNumber::MIN_DIGITS,
         };
-        let digits = national.bytes().take_while(u8::is_ascii_digit).count();
-        (digits >= least).then(|| [&self.code, national].concat())
+        let prefix = &*self.national_prefix;
+        if let Some(rest) = digits.strip_prefix(prefix) {
+            let plan = self.plan.filter(|plan| plan.trunk == prefix && !prefix.is_empty());
+            if let Some(national) = plan.and_then(|plan| plan.without_carrier_code(digits)) {
+                return Some(national.into());
+            }
+            // No other number starts with 0, so that prefix needs no full number after it.
+            if is_full(rest) || (prefix.starts_with('0') && rest.len() >= MIN_NATIONAL_DIGITS) {
+                return Some(rest.into());
+            }
+        }
+        if let Some(national) = digits.strip_prefix(&*self.code).filter(|rest| is_full(rest)) {
+            return Some(national.into());
+        }
+        let is_mobile = self.plan.is_some_and(|plan| plan.is_mobile(digits));
+        (is_mobile && !DialPlan::is_possible(digits)).then_some(digits.into())
     }
 
     fn write(&self, whole: &str, format: NumberFormat) -> String {
         let national =
-            whole.strip_prefix(&self.code).map(|rest| format!("{}{rest}", self.national_prefix));
+            whole.strip_prefix(&*self.code).map(|rest| format!("{}{rest}", self.national_prefix));
         // The result must still be the number that was screened and priced. Written as 00882,
         // +490882 would become an international call.
         let national =
@@ -152,7 +201,7 @@ impl Country {
             (NumberFormat::Digits, _) => whole.to_owned(),
             (NumberFormat::National, Some(national)) => national,
             (NumberFormat::National | NumberFormat::International, _) => {
-                [&self.international_prefix, whole].concat()
+                [&*self.international_prefix, whole].concat()
             }
         }
     }
@@ -219,6 +268,7 @@ fn braced(with: &str, groups: usize) -> Option<String> {
     })
 }
 
+const MIN_NATIONAL_DIGITS: usize = 4;
 const MAX_NUMBER_BYTES: usize = 128;
 pub(super) const MAX_PATTERN_BYTES: usize = 256;
 pub(super) const MAX_AUTOMATON_BYTES: usize = 16 << 10;
@@ -236,7 +286,8 @@ mod tests {
         use NumberFormat::{Digits, E164, International, National};
         let de = Country::new(49);
         let us = Country::new(1);
-        let italy = Country { national_prefix: String::new(), ..Country::new(39) };
+        let [italy, spain, russia, australia, india, brazil] =
+            [39, 34, 7, 61, 91, 55].map(Country::new);
         for (country, format, number, expected) in [
             (&de, E164, "030123456", "+4930123456"),
             (&de, E164, "0033123456", "+33123456"),
@@ -255,6 +306,17 @@ mod tests {
             (&italy, E164, "0612345678", "+390612345678"),
             (&italy, E164, "113", "113"),
             (&italy, National, "+390612345678", "0612345678"),
+            (&us, E164, "442079460000", "442079460000"),
+            (&de, E164, "4930123456", "+4930123456"),
+            (&spain, E164, "912345678", "+34912345678"),
+            (&spain, E164, "34912345678", "+34912345678"),
+            (&russia, E164, "84951234567", "+74951234567"),
+            (&russia, E164, "8104930123456", "+4930123456"),
+            (&australia, E164, "00114930123456", "+4930123456"),
+            (&australia, E164, "000", "000"),
+            (&india, E164, "8123456789", "8123456789"),
+            (&india, E164, "7012345678", "+917012345678"),
+            (&brazil, E164, "02111961234567", "+5511961234567"),
             // Formatting never turns a number into a different one.
             (&de, National, "+490882123456", "00490882123456"),
             (&de, Digits, "+00882123456", "+00882123456"),

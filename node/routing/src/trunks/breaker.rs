@@ -11,6 +11,8 @@
 //! No state depends on traffic to end: a backup trunk may get no trial call for days. A breaker that
 //! closes without a successful trial opens again on the first failure, and keeps its backoff.
 //!
+//! Invariant: the failures of one customer never open the breaker of a trunk that others use.
+//!
 //! Outcomes of calls that were sent before the last state change are ignored.
 
 use std::time::Duration;
@@ -32,6 +34,9 @@ pub(super) struct Breaker {
     openings: u32,
     /// End of the most recent open period. A peer's report of the same period is ignored.
     last_until: Millis,
+    /// The first customer that has used the trunk, and whether another has since.
+    first_customer: Option<u64>,
+    is_shared: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -72,6 +77,16 @@ impl Breaker {
         rng: &mut SplitMix64,
     ) -> bool {
         let CallOutcome { tried_at, customer, result, .. } = *outcome;
+        if let Some(customer) = customer {
+            self.is_shared |= *self.first_customer.get_or_insert(customer) != customer;
+        }
+        // A trial call may have failed for the number that its customer has chosen, so the others decide.
+        let is_trial =
+            matches!(self.state, BreakerState::HalfOpen { since, .. } if since <= tried_at);
+        let is_refused = matches!(result, InviteOutcome::Failed { .. } | InviteOutcome::Slow);
+        if is_trial && is_refused && self.is_shared && customer.is_some() {
+            self.state = BreakerState::default();
+        }
         match result {
             InviteOutcome::First { .. } | InviteOutcome::AddressFailed => false,
             InviteOutcome::Progress => self.worked(tried_at),
@@ -97,7 +112,7 @@ impl Breaker {
     }
 
     /// Counts a failure. Returns true if one customer placed all calls that failed since the last
-    /// success, and they are still too few to blame the trunk.
+    /// success, and others use the trunk or they are still too few to blame it.
     fn is_single_customer(&mut self, options: &BreakerOptions, customer: Option<u64>) -> bool {
         let BreakerState::Closed { failures, only } = &mut self.state else { return false };
         if only.is_some() && customer != *only {
@@ -108,7 +123,8 @@ impl Breaker {
             *only = customer;
         }
         *failures = failures.saturating_add(1);
-        only.is_some() && *failures < options.failures.get().saturating_mul(SINGLE_CUSTOMER_FACTOR)
+        let most = options.failures.get().saturating_mul(SINGLE_CUSTOMER_FACTOR);
+        only.is_some() && (self.is_shared || *failures < most)
     }
 
     fn worked(&mut self, tried_at: Millis) -> bool {
@@ -247,7 +263,7 @@ impl Breaker {
 
 const MAX_DOUBLINGS: u32 = 16;
 
-/// Factor by which the failure threshold is raised when all failed calls come from one customer.
+/// Factor by which the failure threshold is raised while only one customer has used the trunk.
 const SINGLE_CUSTOMER_FACTOR: u32 = 10;
 
 #[cfg(test)]
@@ -344,6 +360,18 @@ mod tests {
                 (0..5).filter(|_| !bench.record_for_customer(Some(2), bench.now, opens)).count();
             assert_eq!(result, 4, "it opens once");
         }
+    }
+
+    #[test]
+    fn one_customer_neither_opens_nor_reopens_the_breaker_of_a_shared_trunk() {
+        let mut bench = Bench::new();
+        bench.record_for_customer(Some(2), bench.now, InviteOutcome::Progress);
+        assert!((0..500).all(|_| !bench.record_for_customer(Some(1), bench.now, FAILED)));
+        let wait = bench.open();
+        bench.pass(wait);
+        assert_eq!(bench.state(), "recovering");
+        assert!(!bench.record_for_customer(Some(1), bench.now, FAILED));
+        assert_eq!(bench.state(), "up");
     }
 
     #[test]

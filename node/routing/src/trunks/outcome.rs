@@ -13,7 +13,7 @@ pub struct CallOutcome {
     /// Destination of the INVITE.
     pub peer: SocketAddr,
     /// Hash of the calling tenant if the trunk belongs to another one, or else of the calling user.
-    /// Set only for `Failed` and `Slow`, and never for a call between trunks of one tenant.
+    /// Set only for `Progress`, `Failed` and `Slow`, and never for a call between trunks of one tenant.
     pub customer: Option<u64>,
     pub result: InviteOutcome,
 }

@@ -19,6 +19,7 @@ use holdline_http::{Client, Connections, Cookies, Request, Target};
 use holdline_model::program::{
     Dialect, Document, Endpoint, Fetch, HttpMethod, MAX_COOKIE_BYTES, MAX_DOCUMENT_BYTES, Verb,
 };
+use holdline_model::url_origin;
 use holdline_model::{Millis, Name};
 use holdline_twiml::{DocumentError, HttpRequest, twilio};
 use parking_lot::Mutex;
@@ -151,7 +152,7 @@ impl Fetcher {
         let old_cookies = fetch.cookies.as_deref().unwrap_or_default();
         let mut cookies = Cookies::from_text(old_cookies);
         loop {
-            let address = address_of(&endpoint.url);
+            let address = url_origin(&endpoint.url);
             let started = self.clock.now();
             let build = |target: &Target| {
                 let method = if target.is_get { HttpMethod::Get } else { HttpMethod::Post };
@@ -169,7 +170,7 @@ impl Fetcher {
             let result = self.request(&client, fetch, &to, &mut target, &mut cookies, build).await;
             let address = match target.url == endpoint.url {
                 true => address,
-                false => format!("{address}, redirected to {},", address_of(&target.url)),
+                false => format!("{address}, redirected to {},", url_origin(&target.url)),
             };
             let now = self.clock.now();
             let outcome = match &result {
@@ -315,7 +316,10 @@ fn signed(
         let mut fields = holdline_twiml::fetch_fields(fetch, api_url);
         if let Some(failure) = failed {
             fields.push(("ErrorCode".to_owned(), failure.twilio_code().to_string()));
-            fields.push(("ErrorUrl".to_owned(), address_of(&fetch.application.endpoint.url)));
+            fields.push((
+                "ErrorUrl".to_owned(),
+                without_credentials(&fetch.application.endpoint.url),
+            ));
         }
         return http_request(twilio::signed(endpoint, fields, token, &id));
     }
@@ -343,11 +347,20 @@ pub fn signed_json(
 }
 
 /// Returns the origin and path of a URL, without its credentials and query.
+fn without_credentials(url: &str) -> String {
+    format!("{}{}", url_origin(url), path_of(url))
+}
+
+/// Names a file for those who may not know its URL: by its origin and the last segment of its path.
 pub(crate) fn address_of(url: &str) -> String {
-    let (scheme, rest) = url.split_once("://").unwrap_or(("", url));
+    let (directory, file) = path_of(url).rsplit_once('/').unwrap_or_default();
+    format!("{}{}/{file}", url_origin(url), if directory.is_empty() { "" } else { "/..." })
+}
+
+fn path_of(url: &str) -> &str {
+    let rest = url.split_once("://").map_or(url, |(_, rest)| rest);
     let rest = rest.split(['?', '#']).next().unwrap_or_default();
-    let (authority, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
-    format!("{scheme}://{}{path}", authority.rsplit('@').next().unwrap_or_default())
+    rest.split_at(rest.find('/').unwrap_or(rest.len())).1
 }
 
 fn describe(verbs: &[Verb]) -> String {

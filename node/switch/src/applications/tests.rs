@@ -257,5 +257,6 @@ fn a_tenant_has_a_bounded_number_of_breakers_and_requests() {
 #[test]
 fn an_address_has_no_credentials_and_no_query() {
     assert_eq!(address_of("https://u:p@a.example:8/b@c?d=/e"), "https://a.example:8/b@c");
-    assert_eq!(address_of("http://a.example?x=@"), "http://a.example");
+    assert_eq!(address_of("http://a.example?x=@"), "http://a.example/");
+    assert_eq!(address_of("http://a.example/s3cret/a.wav"), "http://a.example/.../a.wav");
 }

@@ -32,13 +32,7 @@ impl Names for KnownNames {
     }
 
     fn hosts_at(&self, ip: IpAddr) -> Vec<LocateRequest> {
-        let mut hosts = self.0.row_hosts().at(ip);
-        for host in self.0.document_hosts().at(ip) {
-            if !hosts.contains(&host) {
-                hosts.push(host);
-            }
-        }
-        hosts
+        self.0.hosts_at(ip)
     }
 
     fn is_fresh(&self, query: &LocateRequest) -> bool {

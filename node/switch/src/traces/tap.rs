@@ -395,7 +395,7 @@ impl TraceTap {
     }
 
     pub(crate) fn fetching(&mut self, now: Millis, engine: &CallEngine, fetch: &Fetch) {
-        let address = crate::applications::address_of(&fetch.application.endpoint.url);
+        let address = holdline_model::url_origin(&fetch.application.endpoint.url);
         let text = format!("request {} to the application at {address}", fetch.number);
         self.application(now, engine, fetch, text);
     }
@@ -410,7 +410,7 @@ impl TraceTap {
         text: String,
     ) {
         let is_own =
-            engine.record(fetch.call).is_some_and(|record| record.admission.tenant == fetch.tenant);
+            engine.record(fetch.call).is_some_and(|record| *record.tenant() == fetch.tenant);
         let event = if is_own { TraceEvent::Application(text) } else { TraceEvent::Remark(text) };
         self.note(at, fetch.call, event);
     }
@@ -451,7 +451,7 @@ impl TraceTap {
     /// Records a step of a script. The call's tenant sees it only if the script is its own.
     fn note_script(&mut self, now: Millis, engine: &CallEngine, call: CallId, text: String) {
         let is_own = engine.record(call).is_some_and(|record| {
-            record.program.as_ref().is_some_and(|program| program.tenant == record.admission.tenant)
+            record.program.as_ref().is_some_and(|program| program.tenant == *record.tenant())
         });
         let event = if is_own { TraceEvent::Application } else { TraceEvent::Remark };
         self.note(now, call, event(text));

@@ -3,6 +3,7 @@
 use std::cell::RefCell;
 use std::collections::{BTreeMap, HashMap};
 use std::fmt;
+use std::net::IpAddr;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -12,7 +13,7 @@ use holdline_sip::locate::{
     LocateError, LocateRequest, LocateStep, Location, locate,
 };
 use holdline_types::Millis;
-use parking_lot::Mutex;
+use parking_lot::{Mutex, RwLock};
 use tokio::sync::{Semaphore, watch};
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
@@ -58,6 +59,8 @@ struct LocatorShared {
     state: Mutex<LocatorState>,
     document_hosts: HostTable,
     row_hosts: HostTable,
+    /// The host name that keeps each contested address.
+    holders: RwLock<BTreeMap<IpAddr, String>>,
     semaphore: Semaphore,
     tasks: TaskTracker,
     stop: CancellationToken,
@@ -132,6 +135,7 @@ impl Locator {
                 state,
                 document_hosts: HostTable::default(),
                 row_hosts: HostTable::default(),
+                holders: RwLock::default(),
                 semaphore,
                 tasks,
                 stop,
@@ -162,6 +166,51 @@ impl Locator {
             return of_row;
         }
         self.cached(request)
+    }
+
+    /// Returns the host names of trunks that resolve to `address`, in the order in which they got it.
+    #[must_use]
+    pub fn hosts_at(&self, address: IpAddr) -> Vec<LocateRequest> {
+        let mut all = self.row_hosts().at(address);
+        all.extend(self.document_hosts().at(address));
+        if all.len() > 1 {
+            let holders = self.inner.holders.read();
+            let holder = holders.get(&address.to_canonical());
+            all.sort_by_key(|(since, host)| {
+                (holder.is_none_or(|name| **name != *host.host), *since)
+            });
+        }
+        let mut hosts = Vec::with_capacity(all.len());
+        for (_, host) in all {
+            if !hosts.contains(&host) {
+                hosts.push(host);
+            }
+        }
+        hosts
+    }
+
+    /// Sets the host names that count as the first at their addresses, whatever this node has seen.
+    pub fn set_holders(&self, holders: &BTreeMap<IpAddr, String>) {
+        if *self.inner.holders.read() != *holders {
+            self.inner.holders.write().clone_from(holders);
+        }
+    }
+
+    /// Returns a page of the addresses that the host names of trunks have, in order.
+    #[must_use]
+    pub fn addresses_after(&self, after: Option<IpAddr>, limit: usize) -> Vec<IpAddr> {
+        let mut page = self.row_hosts().addresses_after(after, limit);
+        page.extend(self.document_hosts().addresses_after(after, limit));
+        page.sort_unstable();
+        page.dedup();
+        page.truncate(limit);
+        page
+    }
+
+    /// Returns whether the last lookup of a trunk's host name has failed.
+    #[must_use]
+    pub fn is_failing(&self, name: &str) -> bool {
+        self.row_hosts().is_failing(name) || self.document_hosts().is_failing(name)
     }
 
     /// Like [`Self::last`], but ignores [`Self::row_hosts`].

@@ -37,7 +37,7 @@ use holdline_model::{
     Incarnation, Millis, Name, NodeId, NodeUp, Reply, SlotId, Step, Target,
 };
 
-use crate::testing::MapState;
+use crate::memory::MapState;
 use crate::{Action, LogPosition, apply, expire_tombstones};
 
 const CALL: CallId = CallId { slot: SlotId(0), nonce: 0xabc };

@@ -1,5 +1,7 @@
 //! The stored form of an admin API token (RFC 6750). The secret itself is never stored.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
 use super::{Holder, Sha256Hash};
@@ -56,6 +58,36 @@ impl ApiToken {
     pub fn creator(&self) -> Holder {
         let role = if self.is_session() { self.role } else { AccessRole::Admin };
         Holder::token(&self.created_by, role, self.tenant.as_deref())
+    }
+
+    /// Returns those of `all` that were created with this token or with a descendant, children before their
+    /// parents. A creator's name means the token of the same tenant, if there was one.
+    #[must_use]
+    pub fn descendants(&self, all: &[Self]) -> Vec<Self> {
+        let mut by_creator: BTreeMap<&Name, Vec<&Self>> = BTreeMap::new();
+        all.iter().for_each(|token| by_creator.entry(&token.created_by).or_default().push(token));
+        let born: BTreeMap<_, _> =
+            all.iter().map(|token| ((&token.name, &token.tenant), token)).collect();
+        let is_child = |child: &Self, parent: &Self| {
+            let namesake = born.get(&(&parent.name, &child.tenant));
+            let has_nearer = namesake.is_some_and(|other| {
+                other.digest != child.digest && other.created_at <= child.created_at
+            });
+            child.digest != self.digest
+                && child.created_at >= parent.created_at
+                && (child.tenant == parent.tenant || (parent.tenant.is_none() && !has_nearer))
+        };
+        let mut found = vec![self];
+        let mut next = 0;
+        while let Some(&parent) = found.get(next) {
+            let candidates = by_creator.get_mut(&parent.name).into_iter();
+            found.extend(
+                candidates
+                    .flat_map(|tokens| tokens.extract_if(.., |child| is_child(child, parent))),
+            );
+            next += 1;
+        }
+        found.into_iter().skip(1).rev().cloned().collect()
     }
 
     #[must_use]

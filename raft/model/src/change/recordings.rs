@@ -192,7 +192,7 @@ impl CallRecord {
                 }
                 None => None,
             };
-            recording.tenant == self.admission.tenant
+            recording.tenant == *self.tenant()
                 || successor.is_none_or(|tenant| *tenant == recording.tenant)
         });
         self.recordings = Some(all);

@@ -383,6 +383,12 @@ impl Admit {
         self.terms.as_ref()?.decision.pricing.rate()
     }
 
+    /// See [`crate::CallRecord::tenant`].
+    #[must_use]
+    pub fn owner(&self) -> &Name {
+        self.terms.as_deref().and_then(crate::CallTerms::receiver).unwrap_or(&self.tenant)
+    }
+
     /// Returns [`crate::NumberTerms::charges`].
     #[must_use]
     pub fn side_charges(&self) -> &[crate::SideCharge] {

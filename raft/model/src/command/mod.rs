@@ -124,6 +124,10 @@ pub enum Command {
     ClosingCall(#[serde(with = "call::with_closing")] CallCommand),
     /// Bans a source by hand, or lifts a ban. Format 2.
     Ban(Box<crate::ban::ManualBan>),
+    /// Stores the CDR of an emergency call that this node has connected without a quorum. Format 2.
+    IsolatedCdr(NodeId, Box<crate::Cdr>),
+    /// Replaces the holders of the contested addresses. Format 2.
+    AddressHolders(Box<crate::holders::AddressHolders>),
 }
 
 impl Command {

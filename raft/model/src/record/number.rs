@@ -8,7 +8,9 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use crate::number::PhoneNumber;
-use crate::record::{CallRecord, CallTerms, Controller, Phase, Pricing, Rate, TransferKind};
+use crate::record::{
+    CallRecord, CallTerms, Controller, Phase, Pricing, Rate, RouteDecision, TransferKind,
+};
 use crate::{Currency, Name};
 
 /// The terms of a call that follow from the number that it has dialed.
@@ -46,7 +48,7 @@ pub struct Fallback {
 /// A further payer for the whole time of a call. It has a reservation and a CDR of its own.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SideCharge {
-    /// [`TransferKind::Inbound`] or [`TransferKind::Caller`].
+    /// [`TransferKind::Inbound`], and then [`TransferKind::Caller`] or [`TransferKind::Received`].
     pub kind: TransferKind,
     pub tenant: Name,
     /// The number that the caller has dialed.
@@ -59,25 +61,48 @@ pub struct SideCharge {
 }
 
 impl SideCharge {
-    /// The maximum number for one call: one of each kind.
+    /// The maximum number for one call.
     pub const MAX: usize = 2;
 
     /// Returns its [`crate::balance::Payer::party`], which is not the index of any target.
     #[must_use]
     pub fn party(&self) -> Option<u16> {
-        Some(u16::MAX - u16::from(self.kind == TransferKind::Caller))
+        Some(u16::MAX - u16::from(self.kind != TransferKind::Inbound))
     }
 }
 
 impl CallTerms {
-    /// Returns [`NumberTerms::charges`].
+    /// Returns the [`NumberTerms::charges`] that somebody pays.
     #[must_use]
     pub fn side_charges(&self) -> &[SideCharge] {
-        self.number.as_deref().map_or(&[], |number| &number.charges)
+        let charges = self.number.as_deref().map_or(&[][..], |number| &number.charges);
+        &charges[..charges.len() - usize::from(self.receiver().is_some())]
+    }
+
+    /// Returns the tenant that owns a call from a carrier without a tenant. Its name is empty if the call is
+    /// for nobody's number.
+    #[must_use]
+    pub fn receiver(&self) -> Option<&Name> {
+        let last = self.number.as_deref()?.charges.last()?;
+        (last.kind == TransferKind::Received).then_some(&last.tenant)
+    }
+
+    /// Returns the routing decision as it concerns the call's [owner](CallRecord::tenant).
+    #[must_use]
+    pub fn decision_for_owner(&self) -> RouteDecision {
+        let has_foreign_caller = self.decision.has_foreign_caller || self.receiver().is_some();
+        RouteDecision { has_foreign_caller, ..self.decision.clone() }
     }
 }
 
 impl CallRecord {
+    /// Returns the tenant that owns the call: it sees and controls it, and gets its CDR and its events. The
+    /// limits are those of the admission's tenant.
+    #[must_use]
+    pub fn tenant(&self) -> &Name {
+        self.terms().and_then(CallTerms::receiver).unwrap_or(&self.admission.tenant)
+    }
+
     /// Returns [`NumberTerms::charges`].
     #[must_use]
     pub fn side_charges(&self) -> &[SideCharge] {

@@ -250,7 +250,9 @@ impl CallRecord {
     pub(crate) fn side_of_tenant(&self, tenant: &Name) -> Side {
         let has_foreign_caller =
             self.terms().is_some_and(|terms| terms.decision.has_foreign_caller);
+        let is_received = self.terms().is_some_and(|terms| terms.receiver().is_some());
         let is_caller = self.admission.calling_tenant() == tenant
+            && !is_received
             && (!has_foreign_caller || self.admission.tenant != *tenant);
         match self.program.as_deref().filter(|program| program.tenant == *tenant) {
             Some(program) => program.anchor(),

@@ -60,6 +60,9 @@ pub enum TransferKind {
     /// The call as its caller has dialed it, if it belongs to the tenant that forwards it. Only a
     /// [`crate::SideCharge`] has this kind.
     Caller,
+    /// The call as the tenant to which a carrier delivers it owns it. Only a [`crate::SideCharge`] has this
+    /// kind, and that has no price and no CDR. Format 2.
+    Received,
 }
 
 impl TransferKind {
@@ -71,7 +74,7 @@ impl TransferKind {
             Self::Forward => "forward",
             Self::Dial => "dial",
             Self::Surplus => "surplus",
-            Self::Inbound => "inbound",
+            Self::Inbound | Self::Received => "inbound",
             Self::Caller => "caller",
         }
     }

@@ -140,12 +140,12 @@ impl Keyring {
         Ok(Some(Self::new(keys, hash_key, Coverage::Everything, *nonce)))
     }
 
-    /// Returns the keyring of a directory without storage encryption. It encrypts only snapshots and
-    /// the values that contain a peer's SDES key. `random` must be fresh random bytes.
+    /// Returns the keyring of a directory without storage encryption. It encrypts only snapshots,
+    /// log entries and call records. `random` must be fresh random bytes.
     #[must_use]
-    pub fn for_sdes_keys(key: EncryptionKey, random: [u8; 16]) -> Self {
+    pub fn for_calls(key: EncryptionKey, random: [u8; 16]) -> Self {
         // Nothing is hashed, so the hash key is unused.
-        Self::new(&[key], [0; 32], Coverage::SdesKeys, random)
+        Self::new(&[key], [0; 32], Coverage::Calls, random)
     }
 
     /// Creates a keyring without a directory, for tests.

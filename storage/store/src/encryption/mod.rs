@@ -14,7 +14,7 @@ use std::fmt;
 use chacha20poly1305::XChaCha20Poly1305;
 use chacha20poly1305::aead::{AeadInOut as _, KeyInit as _};
 
-pub(crate) use coverage::{Coverage, has_sdes_key};
+pub(crate) use coverage::Coverage;
 pub(crate) use file::{FileReader, FileWriter};
 pub use key::{BadKey, EncryptionKey, KeyId};
 pub(crate) use keyring::HASH_KEY_FILE;

@@ -13,7 +13,7 @@
 //! After a key rotation, [`EncryptedEngine::reencrypt`] rewrites old values in batches between
 //! regular writes.
 //!
-//! With [`Keyring::for_sdes_keys`], no key is hashed, and a value without an SDES key is stored
+//! With [`Keyring::for_calls`], no key is hashed, and a value without an SDES key is stored
 //! unchanged.
 //!
 //! Invariant: with any other keyring, the inner engine never receives a plaintext value outside
@@ -29,7 +29,7 @@ use bytes::Bytes;
 use holdline_model::GroupId;
 use parking_lot::RwLock;
 
-use crate::encryption::{Coverage, KeyId, Keyring, NONCE, NotAuthentic, has_sdes_key};
+use crate::encryption::{Coverage, KeyId, Keyring, NONCE, NotAuthentic};
 use crate::engine::batch::{EngineBatch, Op};
 use crate::engine::{
     DeferredEngine, Durability, Engine, EngineError, IndexFloor, KeyRange, OnCorruption, Read,
@@ -148,16 +148,16 @@ impl EncryptedEngine {
 
     fn encrypt_batch(&self, batch: EngineBatch) -> EngineBatch {
         let is_plain = |op: &Op| match op {
-            Op::Put(table, _, value) => !self.keys.must_encrypt(*table, value),
+            Op::Put(table, ..) => !self.keys.coverage.includes(*table),
             Op::Delete(..) | Op::DeleteRange(..) => true,
         };
-        if self.keys.coverage == Coverage::SdesKeys && batch.ops().iter().all(is_plain) {
+        if self.keys.coverage == Coverage::Calls && batch.ops().iter().all(is_plain) {
             return batch;
         }
         let mut out = EngineBatch::with_capacity(batch.ops().len());
         for op in batch.into_ops() {
             match op {
-                Op::Put(table, key, value) if !self.keys.must_encrypt(table, &value) => {
+                Op::Put(table, key, value) if !self.keys.coverage.includes(table) => {
                     out.put(table, key, value)
                 }
                 Op::Put(table, key, value) => {
@@ -222,7 +222,7 @@ impl Engine for EncryptedEngine {
     fn index_key(&self) -> [u8; 16] {
         match self.keys.coverage {
             Coverage::Everything => self.keys.hash(Table::CdrIndex.ordinal(), b"index"),
-            Coverage::SdesKeys => self.inner.index_key(),
+            Coverage::Calls => self.inner.index_key(),
         }
     }
 
@@ -373,7 +373,7 @@ impl Coverage {
     const fn includes(self, table: Table) -> bool {
         match self {
             Self::Everything => !matches!(table, Table::CdrIndex),
-            Self::SdesKeys => matches!(table, Table::Log | Table::Calls),
+            Self::Calls => matches!(table, Table::Log | Table::Calls),
         }
     }
 }
@@ -403,15 +403,9 @@ const fn plaintext_prefix(coverage: Coverage, table: Table) -> Option<usize> {
 }
 
 impl Keyring {
-    /// Returns whether a value is stored encrypted. That includes any value that would be read as
-    /// ciphertext, so that only our own output is ever decrypted.
-    fn must_encrypt(&self, table: Table, value: &[u8]) -> bool {
-        self.coverage.includes(table) && (!self.is_plaintext(value) || has_sdes_key(value))
-    }
-
-    /// Returns whether a stored value is read without decryption.
+    /// Returns whether a stored value is read without decryption. Format 1 left most in plaintext.
     fn is_plaintext(&self, value: &[u8]) -> bool {
-        self.coverage == Coverage::SdesKeys && value.first() != Some(&MARK)
+        self.coverage == Coverage::Calls && value.first() != Some(&MARK)
     }
 
     /// Returns the key under which a record is stored in the inner engine.
@@ -521,7 +515,7 @@ fn missing(coverage: Coverage, table: Table, id: KeyId) -> EngineError {
     let path = PathBuf::from(format!("table {}", table.as_str()));
     let remedy = match coverage {
         Coverage::Everything => "append its file to storage.encryption.key_files",
-        Coverage::SdesKeys => "set cluster.key or cluster.key_file to the key of this cluster",
+        Coverage::Calls => "set cluster.key or cluster.key_file to the key of this cluster",
     };
     EngineError::Corrupt { path, cause: Arc::new(MissingKey { id, remedy }) }
 }

@@ -767,6 +767,13 @@ pub(crate) fn commands() -> Vec<(&'static str, Command)> {
                 is_lifted: false,
             })),
         ),
+        (
+            "address_holders",
+            Command::AddressHolders(Box::new(holdline_model::holders::AddressHolders(
+                [([192, 0, 2, 7].into(), "pbx.example.com".to_owned())].into(),
+            ))),
+        ),
+        ("isolated_cdr", Command::IsolatedCdr(node, Box::new(cdr(1, 0)))),
         ("reset_limits", Command::ResetLimits(ResetLimits { class: Some("all".into()), at })),
         ("lease_tokens", Command::LeaseTokens(lease_tokens(at))),
         ("limit_tick", Command::LimitTick(LimitTick { node, at })),

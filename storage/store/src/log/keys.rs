@@ -46,9 +46,16 @@ pub(super) fn store_key(group: GroupId) -> TableKey {
     TableKey::new(group).u8(5)
 }
 
-/// Returns the key of an event in the audit spool.
-pub(crate) fn spool_key(group: GroupId, number: u64) -> TableKey {
-    TableKey::new(group).u8(6).u64(number)
+/// What a spool holds, and the byte under which it is stored.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum SpoolKind {
+    Audit = 6,
+    Cdrs = 8,
+}
+
+/// Returns the key of an item in a spool.
+pub(crate) fn spool_key(group: GroupId, kind: SpoolKind, number: u64) -> TableKey {
+    TableKey::new(group).u8(kind as u8).u64(number)
 }
 
 /// Returns the key of a CDR rollup.

@@ -16,6 +16,7 @@
 //! | `0x05` | store ID ([`SyncedWrites`]) |
 //! | `0x06`, number (u64) | spooled audit event |
 //! | `0x07`, tier (u8), time (u64) | CDR rollup |
+//! | `0x08`, number (u64) | spooled CDR |
 //!
 //! Invariants:
 //! - Callbacks run in call order, each after its change is durable.
@@ -41,7 +42,7 @@ pub use options::LogOptions;
 pub use store::LogStore;
 pub use synced::{SyncMark, SyncedWrites};
 
-pub(crate) use keys::{installing_key, rollup_key, spool_key};
+pub(crate) use keys::{SpoolKind, installing_key, rollup_key, spool_key};
 
 #[cfg(test)]
 mod tests;

@@ -8,7 +8,6 @@
 //!
 //! Invariant: the disk holds the state at one applied marker (see `checkpoint`).
 
-mod audit_spool;
 mod batch;
 mod binding_ends;
 mod cache;
@@ -37,9 +36,9 @@ mod registrar;
 mod rollups;
 mod shared;
 mod slots;
+mod spool;
 mod users;
 
-pub use audit_spool::AuditSpool;
 pub use batch::StateBatch;
 pub use calls::CallCounts;
 pub(crate) use cdr_erasures::apply_erasures;
@@ -58,6 +57,7 @@ pub use query::{CallPage, CdrPage, CdrQuery, LocationPage, UserPage};
 pub use reader::StateReader;
 pub use recordings::{RecordingPage, RecordingQuery};
 pub use rollups::RollupTable;
+pub use spool::{AuditSpool, CdrSpool, Spool};
 
 pub(crate) use meta::{applied_key, cluster_key, format_key, membership_key};
 pub(crate) use shared::StateShared;

@@ -18,6 +18,7 @@ use holdline_model::{
 
 use crate::engine::{KeyRange, ScanOrder, Table};
 use crate::key::group_range;
+use crate::log::SpoolKind;
 use crate::tables::cache::scan_by;
 use crate::tables::cdr_gaps::{self, CdrBatch, CdrBatchError, CdrRange};
 use crate::tables::cdr_purge::{self, PurgedSpace};
@@ -26,8 +27,8 @@ use crate::tables::query::{CallPage, CdrPage, CdrQuery, LocationPage, UserPage};
 use crate::tables::registrar::{read_location, read_user};
 use crate::tables::shared::StateShared;
 use crate::tables::{
-    AuditSpool, CallCounts, CdrReadError, IndexBacklog, IndexState, OldestCdrs, RollupTable,
-    StateBatch, StateError, calls, cdr_index, locations, users,
+    AuditSpool, CallCounts, CdrReadError, CdrSpool, IndexBacklog, IndexState, OldestCdrs,
+    RollupTable, StateBatch, StateError, calls, cdr_index, locations, users,
 };
 
 /// The number of calls that a reader copies at a time, while apply waits.
@@ -326,7 +327,12 @@ impl StateReader {
 
     /// Opens this node's audit spool. Only one may be open at a time. Blocks on disk I/O.
     pub fn audit_spool(&self) -> Result<AuditSpool, StateError> {
-        AuditSpool::open(Arc::clone(&self.shared))
+        AuditSpool::open(Arc::clone(&self.shared), SpoolKind::Audit)
+    }
+
+    /// Opens this node's spool of CDRs. Only one may be open at a time. Blocks on disk I/O.
+    pub fn cdr_spool(&self) -> Result<CdrSpool, StateError> {
+        CdrSpool::open(Arc::clone(&self.shared), SpoolKind::Cdrs)
     }
 
     /// Returns this node's CDR rollups.

@@ -12,14 +12,18 @@ use super::error::InitError;
 pub(super) const KEY_FILE_NAME: &str = "cluster.key";
 pub(super) const CLUSTER_FILE_NAME: &str = "cluster.toml";
 
-/// The first configuration of a cluster. It has no trunks, so it admits only test calls.
-pub(super) const CLUSTER_FILE: &str = "\
+/// Returns the first configuration of a cluster. It has no trunks, so it admits only test calls.
+pub(super) fn cluster_text(country: Option<&str>) -> String {
+    let country =
+        country.map_or("# country = \"DE\"".to_owned(), |code| format!("country = \"{code}\""));
+    format!("{CLUSTER_HEADER}\n{country}\n\n[sip]\n")
+}
+
+const CLUSTER_HEADER: &str = "\
 # Holdline cluster configuration: tenants, trunks, routes and limits, shared by all nodes.
 #
 # The cluster reads this file only at its first start. After that, use: holdline config edit
 # An example: holdline config example --cluster
-
-[sip]
 ";
 
 #[derive(Debug)]

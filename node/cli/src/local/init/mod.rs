@@ -25,6 +25,7 @@ use std::process::Command;
 
 use holdline_config::{ClusterKey, Config, DEFAULT_POP, sip_address};
 use holdline_model::NodeRole;
+use holdline_routing::DialPlan;
 use nix::sys::signal::{SigSet, Signal};
 
 use self::error::InitError;
@@ -40,6 +41,10 @@ pub(crate) struct InitArgs {
     /// Name of the new cluster
     #[arg(long, value_name = "NAME", default_value = "holdline", conflicts_with = "join")]
     cluster: String,
+    /// Country of the new cluster, such as DE. It gives the dial plan, the emergency numbers and the
+    /// premium ranges. Asked for on a terminal
+    #[arg(long, value_name = "CODE", value_parser = parse_country, conflicts_with = "join")]
+    country: Option<String>,
     /// Join the cluster of the member at this host name or IP address. The port defaults to 7060
     #[arg(long, value_name = "ADDRESS", requires = "join_token")]
     join: Option<String>,
@@ -94,6 +99,25 @@ fn parse_sip(text: &str) -> Result<SocketAddr, String> {
     sip_address(text).map_err(|error| error.to_string())
 }
 
+fn parse_country(text: &str) -> Result<String, String> {
+    let code = text.to_ascii_uppercase();
+    let known = DialPlan::of_region(&code).map(|_| code);
+    known.ok_or_else(|| "expected an ISO 3166 code, such as DE, GB or US".to_owned())
+}
+
+/// Asks until the reply is a country or empty.
+fn ask_country(output: &mut Console) -> Result<Option<String>, CliError> {
+    while let Some(reply) =
+        output.prompt("Country of the customers, such as DE (Enter for none):")?
+    {
+        match parse_country(&reply) {
+            Ok(country) => return Ok(Some(country)),
+            Err(problem) => output.error(&problem),
+        }
+    }
+    Ok(None)
+}
+
 pub(crate) fn run(
     target: &ClusterTarget,
     args: &InitArgs,
@@ -110,6 +134,10 @@ pub(crate) fn run(
     let mut layout = detect(args, config, peer.as_ref(), output)?;
     host::check_ports(&layout)?;
     layout.validate()?;
+    let country = match &args.country {
+        None if peer.is_none() => ask_country(output)?,
+        given => given.clone(),
+    };
 
     // An interruption from here on could leave files behind, and each step has a timeout or is short.
     let signals = SigSet::from_iter([Signal::SIGINT, Signal::SIGTERM, Signal::SIGHUP]);
@@ -123,7 +151,11 @@ pub(crate) fn run(
     files.write(&layout.key_file(), &format!("{}\n", key.to_text()), Access::Secret)?;
     files.fill(&draft, &layout.node_file())?;
     if matches!(layout.membership, Membership::Founder) {
-        files.write(&layout.cluster_file(), layout::CLUSTER_FILE, Access::Settings)?;
+        files.write(
+            &layout.cluster_file(),
+            &layout::cluster_text(country.as_deref()),
+            Access::Settings,
+        )?;
         files.populate(&layout.data_dir, |staging| found_as(user, &draft, staging))?;
     }
     files.commit(&draft, &layout.config)?;

@@ -16,7 +16,6 @@ use holdline_model::audio::{
 };
 use holdline_model::conference::Mixed;
 use holdline_model::media::{Digit, MediaReport, Observed};
-use holdline_model::tenant::DEFAULT_TENANT;
 use holdline_model::{CallId, LegId, Millis, Name};
 use tokio::sync::mpsc;
 use tokio::sync::mpsc::error::TrySendError;
@@ -346,7 +345,7 @@ impl CallAudio {
             Subject::Playback(playback) => {
                 let mut positions = self.assignment.committed.positions.iter();
                 from = positions.find(|(id, _)| *id == playback.id).map_or(from, |(_, at)| *at);
-                !self.is_admitted && playback.tenant.as_str() != DEFAULT_TENANT
+                !self.is_admitted
             }
             Subject::Stream(_) => self.assignment.is_over_share,
         };

@@ -7,7 +7,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use holdline_model::Name;
-use holdline_model::tenant::DEFAULT_TENANT;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
@@ -46,7 +45,7 @@ impl Usage {
     fn exceeds_share(&self, tenant: &Name, more: usize) -> bool {
         let held = self.held_by(tenant);
         let free = self.capacity.saturating_sub(self.total + more);
-        tenant.as_str() != DEFAULT_TENANT && held > 0 && held + more > 2 * free
+        !tenant.is_empty() && held > 0 && held + more > 2 * free
     }
 
     fn set(&mut self, tenant: &Name, held: usize) {
@@ -129,7 +128,7 @@ mod tests {
         let all = |tenant: &str| -> Vec<_> {
             std::iter::from_fn(|| pool.try_take(&tenant.into(), 1)).collect()
         };
-        let shares = ["acme", "globex", DEFAULT_TENANT].map(all);
+        let shares = ["acme", "globex", ""].map(all);
         assert_eq!(shares.each_ref().map(Vec::len), [20, 6, 4]);
         assert_eq!(pool.tenants_over_share(), ["acme", "globex"].map(Name::from));
 

@@ -180,7 +180,7 @@ fn a_missing_key_is_not_reported_as_corruption() {
 const SDES: &[u8] = b"\x01v=0\r\na=crypto:1 AES_CM_128_HMAC_SHA1_80 inline:SECRET\r\n";
 
 fn sdes_engine(inner: &MemoryEngine, byte: u8, run: u8) -> EncryptedEngine {
-    let keys = Keyring::for_sdes_keys(key(byte), [run; 16]);
+    let keys = Keyring::for_calls(key(byte), [run; 16]);
     EncryptedEngine::new(Arc::new(inner.clone()), Arc::new(keys))
 }
 

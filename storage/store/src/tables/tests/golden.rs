@@ -50,6 +50,7 @@ fn add_records(golden: &mut Golden) {
     golden.binary::<model::Format>("meta/format");
     golden.binary::<model::ConfigVersion>("meta/configuration");
     golden.binary::<(u64, access::AuditEvent)>("vote/audit-spool");
+    golden.binary::<(u64, model::Cdr)>("vote/cdr-spool");
     golden.binary::<IndexProgress>("cdr-index/progress");
     golden.binary::<Vec<model::CdrRange>>("cdr-index/gaps");
     golden.binary::<CdrId>("cdr-index/reclaimed");
@@ -90,6 +91,8 @@ fn add_keyed_records(golden: &mut Golden) {
     keyed::<model::TrunkRegistration>(golden);
     keyed::<model::UserCount>(golden);
     keyed::<model::ban::ManualBans>(golden);
+    keyed::<model::holders::AddressHolders>(golden);
+    keyed::<model::isolated::IsolatedCdrs>(golden);
     keyed::<model::event::Event>(golden);
     keyed::<model::limit::TrunkPeers>(golden);
     keyed::<model::media::MediaState>(golden);
@@ -142,7 +145,8 @@ fn add_table_keys(golden: &mut Golden) {
         ("meta/format", meta::format_key(GROUP)),
         ("meta/configuration", meta::config_key(GROUP, 3)),
         ("meta/keyspace", meta::keyspace(GROUP, 3)),
-        ("vote/audit-spool", log::spool_key(GROUP, 3)),
+        ("vote/audit-spool", log::spool_key(GROUP, log::SpoolKind::Audit, 3)),
+        ("vote/cdr-spool", log::spool_key(GROUP, log::SpoolKind::Cdrs, 3)),
         ("vote/rollup", log::rollup_key(GROUP, 3, 4)),
     ] {
         golden.bytes(&format!("key/{label}"), &key);

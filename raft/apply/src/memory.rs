@@ -1,4 +1,4 @@
-//! An in-memory implementation of the replicated tables, for tests that apply commands.
+//! An in-memory implementation of the replicated tables, for emergency calls without a quorum and for tests.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -1,0 +1,35 @@
+//! Commits the manual bans that were made while the cluster had no quorum. They are in effect from the
+//! start, and gossip keeps them until then.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use holdline_guard::BanReason;
+use holdline_model::ban::ManualBans;
+use holdline_model::{Command, Format};
+use holdline_replica::Replica;
+use holdline_switch::protect::{Protection, ban_sync};
+
+const ROUND: Duration = Duration::from_secs(1);
+
+/// Runs on every node, and acts on the leader.
+pub(crate) async fn run(replica: Replica, protection: Arc<Protection>) {
+    loop {
+        tokio::time::sleep(ROUND).await;
+        let leads = replica.raft.leadership().borrow().is_me;
+        if !leads || replica.state.format() < Format::V2 {
+            continue;
+        }
+        let bans = protection.bans.load_full();
+        for ban in bans.all().filter(|ban| ban.reason == BanReason::Operator) {
+            let Ok(stored) = replica.singleton::<ManualBans>().await else { break };
+            let ban = ban_sync::stored(ban);
+            let mut changed = stored.clone();
+            changed.put(ban);
+            let is_missing = !stored.bans.contains(&ban) && changed.bans.contains(&ban);
+            if is_missing && replica.committed(&Command::Ban(Box::new(ban))).await.is_err() {
+                break;
+            }
+        }
+    }
+}
