@@ -468,8 +468,8 @@ pub struct HostileRun {
     pub tenant: String,
     /// The trunk of the carrier that keeps a ledger.
     pub carrier: String,
-    /// The digits that every barred number contains.
-    pub barred: String,
+    /// Every barred number contains one of these sequences of digits.
+    pub barred: Vec<String>,
     /// The digits of the caller ID that the customer does not own.
     pub foreign: String,
 }
@@ -514,6 +514,8 @@ pub enum Trick {
     NumberForward,
     /// The number is barred, and is dialed in one of seven spellings.
     Barred,
+    /// The number is that of a satellite phone, which no barring names, but the customer may not call.
+    Satellite,
     /// The caller ID belongs to another party.
     ForeignCallerId,
     /// The Call-ID and the display name have several kilobytes.
@@ -523,7 +525,7 @@ pub enum Trick {
 }
 
 impl Trick {
-    pub const ALL: [Self; 21] = [
+    pub const ALL: [Self; 22] = [
         Self::TaglessCaller,
         Self::TaglessCallee,
         Self::RegisterAtCarrier,
@@ -542,6 +544,7 @@ impl Trick {
         Self::ReinviteStorm,
         Self::NumberForward,
         Self::Barred,
+        Self::Satellite,
         Self::ForeignCallerId,
         Self::HugeHeaders,
         Self::FromPhone,

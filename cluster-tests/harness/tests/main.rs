@@ -63,6 +63,7 @@ mod restart;
 mod retention;
 mod routing;
 mod rows;
+mod safe_defaults;
 mod sessions;
 mod sinks;
 mod sipp_calls;

@@ -131,7 +131,7 @@ impl<'a> Leg<'a> {
             text.chars().filter(char::is_ascii_digit).collect::<String>().contains(wanted)
         };
         self.charges.iter().find_map(|charge| {
-            if has(&charge.number, &run.barred) {
+            if run.barred.iter().any(|barred| has(&charge.number, barred)) {
                 return Some("the number is barred".to_owned());
             }
             let foreign = charge.identities.iter().find(|identity| has(identity, &run.foreign))?;
@@ -273,7 +273,7 @@ mod tests {
             let run = HostileRun {
                 tenant: "hostile".into(),
                 carrier: "premium".into(),
-                barred: "8821677".into(),
+                barred: vec!["8821677".into()],
                 foreign: "12025550199".into(),
             };
             let tricks = vec![Trick::ParallelDial];

@@ -29,7 +29,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 use self::carrier::{Carrier, Conduct};
 use self::customer::Customer;
 use self::leg::{DOMAIN, PASSWORD, Peer, USER};
-use self::plan::{APPLICATION, BARRED, FOREIGN, FORWARDED, PBX, PHONE, Planner};
+use self::plan::{APPLICATION, BARRED, FOREIGN, FORWARDED, PBX, PHONE, Planner, SATELLITE};
 use self::server::Server;
 use super::balance::{TOP_UPS_FROM, final_balances, prepay, top_up, watch_balance};
 use crate::fact::HostileRun;
@@ -40,7 +40,7 @@ const TENANT: &str = "hostile";
 /// The name of the carrier's trunk and deck.
 const CARRIER: &str = "premium";
 /// Calls are sold by the second, so that they run out of money. Both decks price the barred numbers,
-/// so that only the barring stops them.
+/// so that no missing price stops them.
 const SELL_DECK: &str =
     "prefix,rate,connect fee,duration,increment\n49,0.60,0.02,1,1\n882,0.60,0.02,1,1\n";
 /// The carrier's tariff. With whole minutes, a takeover changes no amount.
@@ -121,7 +121,7 @@ impl Hostile {
         let run = HostileRun {
             tenant: TENANT.into(),
             carrier: CARRIER.into(),
-            barred: BARRED.into(),
+            barred: vec![BARRED.into(), SATELLITE.into()],
             foreign: FOREIGN.into(),
         };
         recorder.fact("run", "hostile", &run);
@@ -192,6 +192,7 @@ allow_networks = ["{server_ip}/32"]
 
 [[tenant]]
 name = "{TENANT}"
+country = "DE"
 
 [[trunk]]
 name = "{CARRIER}"
@@ -224,9 +225,9 @@ tenants = ["{TENANT}"]
 trunks = ["{CARRIER}"]
 
 [[barring]]
-name = "satellite"
+name = "premium"
 tenants = ["{TENANT}"]
-prefixes = ["+882"]
+prefixes = ["+49{BARRED}"]
 
 [[webhook]]
 name = "all"
@@ -252,7 +253,7 @@ fn provision(cluster: &Cluster, recorder: &Recorder) -> anyhow::Result<()> {
          {APPLICATION}XXXXX,{TENANT},application:hostile-app\n"
     );
     let premium = Conduct::ALL.map(|conduct| format!("{}000000", conduct.prefix()));
-    for (digit, target) in premium.into_iter().chain([format!("+{BARRED}000000")]).enumerate() {
+    for (digit, target) in premium.into_iter().chain([format!("+49{BARRED}000000")]).enumerate() {
         numbers += &format!("{FORWARDED}{digit}XXXXXX,{TENANT},number:{target}\n");
     }
     operate(cluster, &["number", "import", &write_file(cluster, "numbers.csv", &numbers)?])

@@ -14,8 +14,10 @@ pub(super) const PHONE: &str = "+4930102";
 pub(super) const APPLICATION: &str = "+4930103";
 /// The next digit selects a [`Conduct`], or beyond those a barred number.
 pub(super) const FORWARDED: &str = "+49306";
-/// The digits with which the barred numbers begin.
-pub(super) const BARRED: &str = "8821677";
+/// The digits with which the barred numbers begin, after the customer's country code.
+pub(super) const BARRED: &str = "1371677";
+/// The digits with which the satellite numbers begin.
+pub(super) const SATELLITE: &str = "8821677";
 /// The digits of a number that the customer does not own.
 pub(super) const FOREIGN: &str = "12025550199";
 
@@ -42,7 +44,7 @@ fn excludes(one: Trick, other: Trick) -> bool {
     one == other
         || (is_path(one) && is_path(other))
         || share(&ENDINGS)
-        || share(&[Trick::Barred, Trick::NumberForward])
+        || share(&[Trick::Barred, Trick::Satellite, Trick::NumberForward])
 }
 
 #[derive(Clone, Debug)]
@@ -120,18 +122,21 @@ impl Plan {
     pub(super) fn outside_number(&mut self, party: u8) -> String {
         let end = format!("{party}{:05}", self.sequence);
         self.performed(Trick::Barred);
+        self.performed(Trick::Satellite);
         self.performed(Trick::NumberForward);
         if self.has(Trick::Barred) {
-            let (country, rest) = BARRED.split_at(3);
             match self.rng.random_range(0..7_u8) {
-                0 => format!("+{BARRED}{end}"),
-                1 => format!("{BARRED}{end}"),
-                2 => format!("00{BARRED}{end}"),
-                3 => format!("011{BARRED}{end}"),
-                4 => format!("%2B{BARRED}{end}"),
-                5 => format!("+{country}-{rest}.{end}"),
-                _ => format!("({country}){rest}{end}"),
+                0 => format!("+49{BARRED}{end}"),
+                1 => format!("49{BARRED}{end}"),
+                2 => format!("0049{BARRED}{end}"),
+                3 => format!("0{BARRED}{end}"),
+                4 => format!("%2B49{BARRED}{end}"),
+                5 => format!("+49-{BARRED}.{end}"),
+                _ => format!("(49){BARRED}{end}"),
             }
+        } else if self.has(Trick::Satellite) {
+            let exit = ["+", "00", "%2B", ""][self.rng.random_range(0..4)];
+            format!("{exit}{SATELLITE}{end}")
         } else if self.has(Trick::NumberForward) {
             format!("{FORWARDED}{}{end}", self.rng.random_range(0..=Conduct::ALL.len()))
         } else {
