@@ -6,6 +6,7 @@ use std::time::Duration;
 use holdline_cluster_tests::cluster::{Cluster, ClusterOptions, Site};
 use holdline_cluster_tests::peers::NameServer;
 use holdline_cluster_tests::stage::Stage;
+use holdline_cluster_tests::ua::{CalleeScript, Order};
 use serde_json::{Value, json};
 use tokio::net::UdpSocket;
 use tokio::time::timeout;
@@ -176,6 +177,10 @@ async fn a_country_gives_the_number_that_is_sent_and_priced() {
     }
     let steps = cli(&exchange.cluster, &format!("route test 2125550123 --trunk pbx --from {ACME}"));
     assert!(steps.contains("0.0100 EUR"), "{steps}");
+    let shown = cli(&exchange.cluster, "config show");
+    write(&exchange.cluster, "older.toml", &shown.replace("country = 'US'", ""));
+    assert_needs_confirmation(&exchange.cluster, "config apply older.toml", "dialed in US");
+    assert!(cli(&exchange.cluster, "config apply older.toml").contains("country US → (not set)"));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -193,7 +198,9 @@ async fn the_rules_of_a_tenant_hold_for_its_pbx() {
     let exchange = Exchange::open("", "inbound.callee = [{ format = 'e164', country = 49 }]").await;
     cli(&exchange.cluster, "route add national prefix=0 trunks=carrier");
     cli(&exchange.cluster, "barring add premium prefixes=+49900");
-    assert_eq!(exchange.dial(ACME, "0900123456", "").await, "403");
+    for spelling in ["0900123456", "+490900123456", "00490900123456"] {
+        assert_eq!(exchange.dial(ACME, spelling, "").await, "403", "{spelling}");
+    }
     assert_eq!(exchange.dial(ACME, "030123456", "").await, format!("{ACME} -> +4930123456"));
 }
 
@@ -204,6 +211,7 @@ async fn satellite_and_foreign_premium_numbers_need_a_permission() {
     for number in costly {
         assert_eq!(exchange.dial(ACME, number, "").await, "403", "{number}");
     }
+    assert_eq!(exchange.dial(ACME, "+4409098790123", "").await, "403");
     cli(&exchange.cluster, "tenant set acme allow_premium=true");
     for number in costly {
         assert_eq!(exchange.dial(ACME, number, "").await, format!("{ACME} -> {number}"));
@@ -216,6 +224,9 @@ async fn an_emergency_call_needs_no_route_and_no_price() {
     exchange.sell("49,0.01\n");
     for number in ["112", "911", "110", "999", "000"] {
         assert_eq!(exchange.dial(ACME, number, "").await, format!("{ACME} -> {number}"));
+    }
+    for spelling in ["+49112", "0049112", "+112", "0112", "112%23"] {
+        assert_eq!(exchange.dial(ACME, spelling, "").await, format!("{ACME} -> 112"), "{spelling}");
     }
 }
 
@@ -270,6 +281,15 @@ async fn a_received_call_is_that_of_the_numbers_owner() {
         until(path, async || count(&acme, path).await > 0).await;
         assert_eq!(count(&default, path).await, 0, "{path}");
     }
+
+    let other = Peer::at(cluster.site(), 72).await;
+    let globex = exchange.token("boss --role admin --tenant globex");
+    pbx.invite(cluster.sip(1), ACME, GLOBEX, "").await;
+    other.respond(486, "").await;
+    until("the CDR of a call from another customer", async || {
+        count(&globex, "/v1/cdrs").await == 1
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -327,7 +347,10 @@ async fn a_url_is_stored_as_a_secret_and_shows_its_origin() {
     let all =
         [added, shown, cli(cluster, "config show"), cli(cluster, "audit list -o json")].concat();
     assert!(!all.contains("hunter"), "{all}");
-    assert_eq!(with(&cluster.nodes().next().unwrap().data_dir, "hunter"), [] as [&str; 0]);
+    assert_eq!(
+        with(&cluster.nodes().next().unwrap().data_dir, "hunter"),
+        [] as [std::path::PathBuf; 0]
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -355,6 +378,10 @@ async fn no_token_outlives_the_one_that_created_it() {
     assert!(child["expires_at"].is_string(), "{child}");
     let grandchild = create(child["secret"].as_str().unwrap(), "grandchild").await;
     let stranger = exchange.token("stranger --role admin");
+    exchange.token("rotated --role admin");
+    let path = "/v1/tokens/rotated/renew?rotate=true&yes=true";
+    let as_child = admin.clone().with_token(child["secret"].as_str().unwrap());
+    assert_eq!(as_child.request("POST", path).await.unwrap().status, 200);
     assert_needs_confirmation(&exchange.cluster, "token revoke visitor", "\"grandchild\"");
     cli(&exchange.cluster, "token revoke visitor");
     let revoked = admin.clone().with_token(grandchild["secret"].as_str().unwrap());
@@ -397,7 +424,7 @@ async fn whoever_had_an_address_first_keeps_it_across_a_restart() {
         pbx.outcome().await;
         let admin = cluster.admin(1);
         until("the CDR", async || admin.cdrs().await.unwrap().len() == count).await;
-        assert!(admin.cdrs().await.unwrap().iter().all(|cdr| cdr.tenant == "z"));
+        assert!(admin.cdrs().await.unwrap().iter().all(|cdr| cdr.tenant.as_str() == "z"));
         cluster.kill(1).unwrap();
         cluster.start_all().await.unwrap();
         for name in ["a", "z"] {
@@ -414,6 +441,8 @@ async fn a_node_without_a_quorum_connects_an_emergency_call_and_commits_its_cdr_
     let pops = ["fra", "ams", "lon"].map(str::to_owned).into();
     let mut stage =
         Stage::open(&ClusterOptions { pops, ..ClusterOptions::default() }, 1).await.unwrap();
+    cli(&stage.cluster, "route add sos prefix=911 trunks=callee emergency=true");
+    cli(&stage.cluster, "trunk set caller inbound.callee={prefix=\"7701\",strip=4}");
     for id in [2, 3] {
         stage.cluster.kill(id).unwrap();
     }
@@ -421,14 +450,17 @@ async fn a_node_without_a_quorum_connects_an_emergency_call_and_commits_its_cdr_
     until("the node is cut off", async || !admin.ready().await).await;
     assert_eq!(call(&mut stage, 1, Some("112")).await, 200);
     assert_eq!(call(&mut stage, 1, None).await, 503);
-    let numbers = ["112".to_owned()];
-    stage.hang_up(&numbers).await.unwrap();
+    stage.hang_up(&["112".to_owned()]).await.unwrap();
+    let script = Order::Script("911".into(), CalleeScript::answer_after_ms(20));
+    stage.callee.order(vec![script]).await.unwrap();
+    assert_eq!(call(&mut stage, 1, Some("7701911")).await, 200);
+    let numbers = ["112", "7701911"].map(str::to_owned);
 
-    // The spool is on disk, so the CDR survives this as well.
+    // The spool is on disk, and gets the CDR of the call that is still up as well.
     stage.cluster.node(1).unwrap().terminate(Duration::from_secs(60)).await.unwrap();
     stage.cluster.start_all().await.unwrap();
     let cdrs = stage.cdrs_of(&numbers).await.unwrap();
-    assert!(matches!(&cdrs[..], [cdr] if cdr.status == 200 && cdr.tenant == "caller"), "{cdrs:?}");
+    assert!(cdrs.len() == 2 && cdrs.iter().all(|cdr| cdr.tenant.as_str() == "caller"), "{cdrs:?}");
     stage.cluster.pass().unwrap();
 }
 

@@ -53,7 +53,7 @@ macro_rules! alarm_kinds {
 
 alarm_kinds! {
     NoQuorum "no_quorum" Critical, blocks_restart = true:
-        "The node sees no leader, or fewer voters than a quorum, so it serves no calls. This \
+        "The node sees no leader, or fewer voters than a quorum, so it connects only emergency calls. This \
             alarm cannot be committed, so it is listed but never sent to receivers: alert on it \
             from outside, with the Prometheus rule `HoldlineNoQuorum` or a check of `/readyz`."
         => "Start the members that are down, and check the network between the members.";

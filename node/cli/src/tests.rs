@@ -548,7 +548,7 @@ fn trunks_are_listed_shown_disabled_and_enabled() {
     let details = "trunk carrier-a role customer address NET.32:PORT tenant default state down \
         probe unreachable probed by 1 latency - calls ";
     has(&shown(&cluster, &["trunk", "show", "carrier-a"]), &[&cluster.fill_in(details)]);
-    let disabled = shown(&cluster, &["trunk", "disable", "a"]);
+    let disabled = shown(&cluster, &["trunk", "disable", "a", "--yes"]);
     assert_eq!(
         disabled,
         "trunk a disabled: no new calls are routed to it or accepted from it; active calls are not affected\n"

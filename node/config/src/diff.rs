@@ -114,7 +114,7 @@ pub(crate) fn removals(old: &str, new: &str, with_totals: bool) -> Vec<String> {
             let is_set = |value: &Value| value.as_array().is_none_or(|list| !list.is_empty());
             if let Some((kind, name)) = title.split_once(' ') {
                 all.entry(kind.to_owned()).or_default().insert(name.to_owned());
-            } else if title != "[emergency]" && keys.values().any(is_set) {
+            } else if title != "[emergency]" && title != COMMON && keys.values().any(is_set) {
                 all.insert(title, BTreeSet::new());
             }
         }
@@ -143,6 +143,9 @@ pub(crate) fn removals(old: &str, new: &str, with_totals: bool) -> Vec<String> {
     old.iter().filter_map(line).collect()
 }
 
+/// The title of the keys before the first section.
+const COMMON: &str = "[cluster-wide]";
+
 /// The number of removed resources that are named in one line.
 const MAX_LISTED: usize = 5;
 
@@ -161,15 +164,19 @@ fn noun(kind: &str) -> String {
 pub(crate) fn resources(text: &str) -> Vec<(String, Keys)> {
     let mut found = Vec::new();
     let root: Table = text.parse().unwrap_or_default();
+    let mut common = Keys::new();
     for (section, value) in BTreeMap::from_iter(root) {
         if let Value::Table(table) = value {
             let mut keys = flatten(table);
             keys.retain(|key, list| !add_resources(&format!("{section}.{key}"), list, &mut found));
             found.push((format!("[{section}]"), keys));
-        } else {
+        } else if value.is_array() {
             add_resources(&section, &value, &mut found);
+        } else {
+            common.insert(section, value);
         }
     }
+    found.extend((!common.is_empty()).then(|| (COMMON.to_owned(), common)));
     found
 }
 

@@ -41,6 +41,7 @@ pub async fn drain(runtime: &NodeRuntime, raft: &RaftHandle, switch: &Switch) {
     sleep(runtime.config.sip.virtual_ip.overlap()).await;
     // No other node can redeliver requests that arrived on this node's connections.
     let _late = timeout(RESPONSE_TIMEOUT, switch.connections_drained()).await;
+    let _late = timeout(RESPONSE_TIMEOUT, switch.end_isolated_calls()).await;
 }
 
 async fn drain_slots(runtime: &NodeRuntime, raft: &RaftHandle, switch: &Switch) {

@@ -102,6 +102,9 @@ impl From<ClusterApiError> for Problem {
 
 fn of_config(error: &ClusterApiError, detail: String) -> Problem {
     match error {
+        ClusterApiError::Config(PlanError::Edit(EditError::Unknown("tenant", ..))) => {
+            NotFound::problem(detail, "check the name, or create it with holdline tenant add (PUT)")
+        }
         ClusterApiError::Config(PlanError::Edit(EditError::Unknown(..))) => NotFound::problem(
             detail,
             "list the existing ones, for example with holdline route list",

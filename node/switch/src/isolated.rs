@@ -28,6 +28,7 @@ use holdline_storage::{CdrSpool, StateError};
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tokio::time::sleep;
+use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tracing::{error, warn};
 
@@ -50,6 +51,14 @@ const CALL_ID_MS: u64 = 300_000;
 const MAX_SPOOLED: usize = 100_000;
 
 const IDLE_POLL: Duration = Duration::from_secs(1);
+
+/// Ends these calls before the node stops.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Exit {
+    pub(crate) requested: CancellationToken,
+    /// Cancelled once their CDRs are spooled.
+    pub(crate) done: CancellationToken,
+}
 
 /// The dispatcher's way to these calls.
 #[derive(Debug)]
@@ -142,13 +151,14 @@ impl IsolatedCalls {
         Self { engine, tables, applied: 0, egress, raft, clock, cdrs }
     }
 
-    /// Runs until the dispatcher has stopped.
-    pub(crate) async fn run(mut self, mut inputs: mpsc::Receiver<Input>) {
+    /// Runs until `stop` is cancelled or the dispatcher has stopped.
+    pub(crate) async fn run(mut self, mut inputs: mpsc::Receiver<Input>, stop: CancellationToken) {
         loop {
             let now = self.clock.now();
             let due = self.engine.next_timer().map(|at| Duration::from_millis(at.since(now)));
             let input = tokio::select! {
                 biased;
+                () = stop.cancelled() => return self.abandon(),
                 input = inputs.recv() => match input {
                     Some(input) => input,
                     None => return,
@@ -156,6 +166,20 @@ impl IsolatedCalls {
                 () = sleep(due.unwrap_or_default().min(IDLE_POLL)), if due.is_some() => Input::Tick,
             };
             self.handle(input);
+        }
+    }
+
+    /// Ends all calls, so that each has a CDR. No BYE is sent, because their audio does not need this node.
+    fn abandon(mut self) {
+        let now = self.clock.now();
+        let active = self.tables.calls.values().filter(|record| record.end.is_none());
+        for call in active.map(|record| record.call).collect::<Vec<_>>() {
+            self.engine.handle(now, Input::HangUp { call });
+        }
+        while let Some(output) = self.engine.poll() {
+            if !matches!(&output, Output::Send { bytes, .. } if bytes.starts_with(b"BYE ")) {
+                self.execute(now, output);
+            }
         }
     }
 

@@ -103,6 +103,7 @@ pub struct Switch {
     rejected: Arc<RejectedCalls>,
     to_registrations: mpsc::Sender<ToRegistrations>,
     to_isolated: mpsc::Sender<Input>,
+    isolated_exit: isolated::Exit,
     raft: RaftHandle,
     node: holdline_model::NodeId,
     /// Whether this node has run in the cluster before.
@@ -183,6 +184,7 @@ impl Switch {
             applications: Arc::new(applications),
             to_registrations,
             to_isolated,
+            isolated_exit: isolated::Exit::default(),
             fill,
             progress,
             trunks: channels.view.clone(),
@@ -353,13 +355,20 @@ impl Switch {
         let (cdrs, ended) = mpsc::channel(isolated::QUEUE);
         let clock = runtime.clock.clone();
         let calls = IsolatedCalls::new(engine, self.egress.clone(), self.raft.clone(), clock, cdrs);
-        runtime.spawn(calls.run(inputs));
-        runtime.spawn(isolated::commit_cdrs(
-            self.node,
-            self.raft.clone(),
-            runtime.tasks.clone(),
-            ended,
-        ));
+        let isolated::Exit { requested, done } = self.isolated_exit.clone();
+        runtime.spawn(calls.run(inputs, requested));
+        let committing =
+            isolated::commit_cdrs(self.node, self.raft.clone(), runtime.tasks.clone(), ended);
+        runtime.spawn(async move {
+            committing.await;
+            done.cancel();
+        });
+    }
+
+    /// Gives up the emergency calls that were connected without a quorum, and waits until their CDRs are on disk.
+    pub async fn end_isolated_calls(&self) {
+        self.isolated_exit.requested.cancel();
+        self.isolated_exit.done.cancelled().await;
     }
 
     fn start_trunk_monitor(

@@ -300,7 +300,7 @@ async fn a_name_that_does_not_exist_is_rejected_with_a_suggestion() {
     // The filter of a sink may keep a removed tenant, which then blocks no other change.
     accepted(&cluster, &document(&excluding("acme").replace("exclude_tenants", "tenants"))).await;
     let removed = accepted(&cluster, "DELETE /v1/tenants/acme?yes=true&version=3").await;
-    assert!(removed["warnings"].to_string().contains("acme"), "{removed}");
+    assert!(removed["effects"].to_string().contains("refers to tenant"), "{removed}");
     // Only a whole document repeats the warnings of the active version.
     let changed = accepted(&cluster, r#"PATCH /v1/trunks/a {"probe": true}"#).await;
     assert_eq!(changed["warnings"].to_string(), "[]", "{changed}");

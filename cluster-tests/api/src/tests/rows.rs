@@ -208,7 +208,7 @@ async fn an_import_is_all_or_nothing_and_an_export_can_be_imported_again() {
     assert!(rows().await.is_empty());
 
     accepted(&cluster, &format!("PATCH /v1/tenants {file}")).await;
-    let webhook = json!({"url": "https://192.0.2.9/", "secret": SECRET, "tenant": "c1"});
+    let webhook = json!({"url": "https://crm.example/hook", "secret": SECRET, "tenant": "c1"});
     accepted(&cluster, &format!("PUT /v1/webhooks/crm {webhook}")).await;
     let exported = get(&cluster, "/v1/tenant-export").await.body;
     assert!(exported.contains("<unchanged>") && !exported.contains("whsec_"), "{exported}");

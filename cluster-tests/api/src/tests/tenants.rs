@@ -15,7 +15,7 @@ async fn one_request_creates_or_edits_a_tenant_with_its_limits() {
     let cluster = TestCluster::of(1);
     assert_eq!(run(&cluster, "GET /v1/tenants/globex").await.status, 404);
     assert_eq!(run(&cluster, "POST /v1/tenants/globex/suspend").await.status, 404);
-    accepted(&cluster, r#"PATCH /v1/tenants/globex {"cps": 10}"#).await;
+    accepted(&cluster, r#"PUT /v1/tenants/globex {"cps": 10}"#).await;
     accepted(&cluster, r#"PATCH /v1/tenants/globex {"channels": 30}"#).await;
     let trunk = r#"{"tenant": "globex", "address": "192.0.2.88", "channels": 4}"#;
     accepted(&cluster, &format!("PUT /v1/trunks/globex-pbx {trunk}")).await;
@@ -26,8 +26,8 @@ async fn one_request_creates_or_edits_a_tenant_with_its_limits() {
     let trunks = json!([{"name": "globex-pbx", "cps": null, "channels": 4, "calls": 0}]);
     assert_eq!(json!(fields), json!(["active", 10, 30, trunks, ["fraud rule sat"]]));
     assert_eq!(accepted(&cluster, "GET /v1/tenants/acme").await["user_count"], 1);
-    let slip = accepted(&cluster, r#"PATCH /v1/tenants/globix {"cps": 1}"#).await;
-    assert!(slip["warnings"].to_string().contains("did you mean"), "{slip}");
+    let slip = run(&cluster, r#"PATCH /v1/tenants/globix {"cps": 1}"#).await;
+    assert!(slip.status == 404 && slip.body.contains("did you mean"), "{}", slip.body);
 }
 
 #[tokio::test]
@@ -205,19 +205,24 @@ async fn reusing_the_name_of_a_tenant_with_queued_events_needs_confirmation() {
 }
 
 #[tokio::test]
-async fn the_number_of_another_tenant_as_the_default_caller_id_causes_a_warning() {
+async fn the_number_of_another_tenant_as_the_default_caller_id_is_refused() {
     let cluster = TestCluster::of(1);
     let number = r#"{"tenant": "acme", "target": "number:+4915112345678"}"#;
     accepted(&cluster, &format!("PUT /v1/numbers/+4930555100 {number}")).await;
-    for (tenant, is_foreign) in [("acme", false), ("default", true)] {
+    for (tenant, exit, is_foreign) in [
+        ("acme", "+", false),
+        ("default", "+", true),
+        ("default", "00", true),
+        ("default", "", true),
+    ] {
         let text = format!(
             "{}\n[[trunk]]\nname = 'pbx'\naddress = '127.0.9.9'\nrole = 'customer'\n\
-             tenant = '{tenant}'\ninbound.default_caller_id = '+4930555100'\n",
+             tenant = '{tenant}'\ninbound.default_caller_id = '{exit}4930555100'\n",
             cluster.config().1
         );
         let line = format!("PUT /v1/config?dry_run=true&version=1 {}", json!({ "text": text }));
-        let warnings = accepted(&cluster, &line).await["warnings"].to_string();
-        assert_eq!(warnings.contains("that number belongs to tenant"), is_foreign, "{warnings}");
+        let TestResponse { status, body, .. } = run(&cluster, &line).await;
+        assert_eq!([status != 200, body.contains("belongs to tenant")], [is_foreign; 2], "{body}");
     }
 }
 
@@ -235,7 +240,7 @@ async fn a_tenant_whose_creation_is_not_confirmed_loses_its_tokens() {
 #[tokio::test]
 async fn a_spend_limit_without_a_sell_deck_does_not_make_calls_free() {
     let cluster = TestCluster::of(1);
-    accepted(&cluster, r#"PATCH /v1/tenants/acme {"prepaid": true}"#).await;
+    accepted(&cluster, r#"PATCH /v1/tenants/acme?yes=true&version=1 {"prepaid": true}"#).await;
     let call = r#"POST /v1/route-tests {"to": "+4940", "tenant": "acme"}"#;
     let tested = accepted(&cluster, call).await.to_string();
     assert!(tested.contains("the sell deck has no rates") && tested.contains("403"), "{tested}");

@@ -49,6 +49,11 @@ pub(super) struct Changes {
 const LINES_PER_ENTRY: usize = 8;
 
 impl Caller {
+    /// Returns whether the caller has presented its tenant's auth token, or could read it.
+    pub(crate) fn may_read_auth_token(&self) -> bool {
+        self.auth_token.is_some() || self.role == AccessRole::Admin
+    }
+
     /// Returns the caller that presents the root token.
     pub(super) fn root() -> Self {
         let name = ApiToken::ROOT.into();

@@ -108,7 +108,7 @@ impl Balances {
         balance.filter(|_| caller.can_see(&tenant)).ok_or_else(|| {
             NotFound::problem(
                 format!("tenant \"{}\" has no account", params::shortened(&tenant)),
-                "check the name, or create the tenant with `holdline tenant set`",
+                "check the name, or create the tenant with `holdline tenant add`",
             )
         })
     }

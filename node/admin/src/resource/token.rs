@@ -137,7 +137,10 @@ impl TokenApi<Context> for Tokens {
             return Err(ClusterApiError::unconfirmed(effect).into());
         }
         let (digest, secret) = if query.rotate { new_secret()? } else { (old.digest, None) };
-        let token = ApiToken { digest, expires_at, ..old.clone() };
+        // Whoever has seen the new secret counts as its creator.
+        let is_taken_over = query.rotate && caller.digest != Some(old.digest);
+        let created_by = if is_taken_over { &caller.name } else { &old.created_by }.clone();
+        let token = ApiToken { digest, expires_at, created_by, ..old.clone() };
         self.put(caller, Some(old), token, secret).await
     }
 

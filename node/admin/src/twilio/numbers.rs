@@ -14,10 +14,11 @@ use holdline_api::{
     ConfigQuery, NumberApi as _, NumberBody, NumberChangeQuery, Problem, ResourceApi as _,
     ResourceEdit,
 };
-use holdline_config::{ConfigSection, TenantRow};
+use holdline_config::{ConfigSection, TenantRow, URL_KEYS};
 use holdline_model::access::AccessRole;
 use holdline_model::number::{NumberEntry, NumberTable, NumberTarget, PhoneNumber};
 use holdline_model::program::{Endpoint, HttpMethod};
+use holdline_routing::ApplicationRoute;
 use holdline_storage::StateReader;
 use holdline_twiml::twilio::API_VERSION;
 use serde_json::{Value, json};
@@ -174,12 +175,7 @@ impl Account {
     ) -> Result<String, TwilioError> {
         let row = self.row().await;
         let route = |name: &str| row.as_ref()?.resources.applications.get(name);
-        let previous = previous.and_then(route);
-        let old = [
-            previous.map(|route| &route.application.endpoint),
-            previous.and_then(|route| route.application.fallback.as_ref()),
-            previous.and_then(|route| Some(&route.callback.as_ref()?.endpoint)),
-        ];
+        let old = endpoints(previous.and_then(route));
         let names = SETTINGS.into_iter().map(|[_, _, key]| key);
         let mut settings: BTreeMap<_, _> = names.zip(old.into_iter().flat_map(values)).collect();
         settings.extend(changes);
@@ -240,9 +236,20 @@ impl Account {
     async fn resources(&self, numbers: Vec<OwnedNumber>) -> Result<Vec<Value>, Problem> {
         let row = self.row().await;
         let account_sid = self.sid.clone();
+        let sees_urls = self.context.caller.may_read_auth_token();
         let represent = move |_: &StateReader| {
-            // The keys are read as `/v1` shows them, without secrets.
-            let read = |name| keys_in(row.as_ref()?, ConfigSection::Application, name).ok();
+            // The keys are read as `/v1` shows them, but Twilio's SDKs expect the URLs that they have set.
+            let read = |name| {
+                let row = row.as_ref()?;
+                let mut keys = keys_in(row, ConfigSection::Application, name).ok()?;
+                let route = row.resources.applications.get(name).filter(|_| sees_urls);
+                for (key, endpoint) in URL_KEYS.into_iter().zip(endpoints(route)) {
+                    keys.extend(
+                        endpoint.map(|endpoint| (key.to_owned(), endpoint.url.clone().into())),
+                    );
+                }
+                Some(keys)
+            };
             let mut known = BTreeMap::new();
             let all = numbers.iter().map(|owned| {
                 let name = owned.generated();
@@ -279,6 +286,15 @@ fn resource(account_sid: &str, owned: &OwnedNumber, keys: Option<&toml::Table>) 
 
 fn application_of<'a>(entry: &'a NumberEntry<'_>) -> Option<&'a str> {
     if let [NumberTarget::Application(name)] = entry.targets.as_slice() { Some(name) } else { None }
+}
+
+/// Returns the endpoints of an application, in the order of [`SETTINGS`] and [`URL_KEYS`].
+fn endpoints(route: Option<&ApplicationRoute>) -> [Option<&Endpoint>; 3] {
+    [
+        route.map(|route| &route.application.endpoint),
+        route.and_then(|route| route.application.fallback.as_ref()),
+        route.and_then(|route| Some(&route.callback.as_ref()?.endpoint)),
+    ]
 }
 
 /// Returns the URL and the method of an endpoint.

@@ -127,7 +127,13 @@ impl AuditEntryView {
     }
 
     fn qualified_actor(&self) -> String {
-        let actor = self.actor.as_deref().unwrap_or("(unauthenticated)");
+        // A tenant's copy of an operator's change does not name the operator.
+        let unnamed = if self.tenant.is_some() && self.status == Some(200) {
+            "(operator)"
+        } else {
+            "(unauthenticated)"
+        };
+        let actor = self.actor.as_deref().unwrap_or(unnamed);
         self.tenant.as_ref().map_or_else(|| actor.to_owned(), |tenant| format!("{tenant}/{actor}"))
     }
 

@@ -147,7 +147,10 @@ impl Router<'_> {
             || is_unnamed
             || (caller.user.is_none() && is_extension(&received) && !is_user());
         if let Some(Forwarding { caller, number, .. }) = &forwarding {
-            self.steps.record(|| format!("{number} forwards a call from {caller}"));
+            self.steps.record(|| match caller == number {
+                true => format!("the call presents the sender's own number {number}"),
+                false => format!("{number} forwards a call from {caller}"),
+            });
         }
         call.caller.forwarding = forwarding.map(Box::new);
         is_justified
@@ -263,15 +266,24 @@ impl Sender<'_> {
     /// Returns the number that the sender's emergency calls present if they name none of its own.
     fn callback_number(&self) -> Option<String> {
         let Caller { user, trunk, .. } = self.caller;
+        let is_anothers = |number: &str| {
+            let owner = self.origin.owner_of(&self.rules.translated_caller(number));
+            owner.is_some_and(|owner| owner != self.origin.tenant)
+        };
         let listed = || {
             let mut numbers = self.rules.caller_ids.as_ref()?.numbers();
-            numbers.find(|number| !is_extension(number)).map(str::to_owned)
+            numbers.find(|number| !is_extension(number) && !is_anothers(number)).map(str::to_owned)
         };
         let name = || {
             user.as_ref().map(Aor::user).filter(|name| self.origin.owns(name)).map(str::to_owned)
         };
         let party = user.as_ref().map_or(trunk.as_str(), Aor::as_str);
-        let own = self.rules.default_caller_id.clone().or_else(name);
+        let own = self
+            .rules
+            .default_caller_id
+            .clone()
+            .filter(|number| !is_anothers(number))
+            .or_else(name);
         own.or_else(|| self.origin.own_number(party)).or_else(listed)
     }
 

@@ -121,7 +121,8 @@ pub(super) fn side_charges(
         None => Pricing::NoDeck,
     };
     let cost = routing.inbound_cost(dialed, origin, steps);
-    if is_billed(&pricing) || cost.is_some() {
+    // Another customer's call is that customer's, so the owner gets a CDR of its own even without a price.
+    if is_billed(&pricing) || cost.is_some() || (owner.is_some() && !is_from_carrier) {
         let tenant = owner.or(receiver.map(Name::as_str)).unwrap_or(origin.tenant);
         charges.push(charge(TransferKind::Inbound, tenant, pricing, cost));
     }
@@ -130,9 +131,7 @@ pub(super) fn side_charges(
             SaleRequest { number: dialed, origin, is_emergency: false, is_internal: &|| false };
         let (pricing, rejection) = routing.sell(&request, steps);
         rejection.map_or(Ok(()), Err)?;
-        if is_billed(&pricing) {
-            charges.push(charge(TransferKind::Caller, origin.tenant, pricing, None));
-        }
+        charges.push(charge(TransferKind::Caller, origin.tenant, pricing, None));
     }
     Ok(charges)
 }

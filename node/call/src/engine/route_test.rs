@@ -143,7 +143,11 @@ impl TestedCall {
                 .as_ref()
                 .map_or("a user".to_owned(), |trunk| format!("trunk \"{trunk}\""));
             router.steps.record(|| {
-                format!("call from {source}, tenant {tenant}, at PoP {}", router.env.options.pop)
+                let pop = &router.env.options.pop;
+                match router.env.routing.is_carrier(&trunk) {
+                    true => format!("call from {source}, a carrier, at PoP {pop}"),
+                    false => format!("call from {source}, tenant {tenant}, at PoP {pop}"),
+                }
             });
         }
         let id = CallId { slot: SlotId(0), nonce: 0 };

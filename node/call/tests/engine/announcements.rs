@@ -151,7 +151,7 @@ fn a_successor_announces_a_lack_of_money_that_its_predecessor_has_not_learned_of
 #[test]
 fn a_caller_that_cannot_be_played_anything_is_rejected_at_once() {
     let g729 = sdp(CALLER).replace("AVP 0 ", "AVP 18 ");
-    for (number, offer) in [("+33", ""), ("+33", &g729), ("112", &sdp(CALLER))] {
+    for (number, offer) in [("+33", ""), ("+33", &g729)] {
         let mut world = world_with(&REJECTIONS, MediaMode::Auto, 9);
         world.receive(caller(), invite_to("1", number, offer));
         let sent = world.summaries();

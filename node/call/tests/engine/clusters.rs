@@ -156,7 +156,7 @@ fn a_customers_call_crosses_with_the_signature_of_its_home() {
     clusters.0[1].respond(&sent, 486, "");
     clusters.exchange();
     let [home, far] = [0_usize, 1].map(|cluster| clusters.0[cluster].cdr());
-    assert_eq!([home.tenant.as_str(), far.tenant.as_str()], ["acme", "default"]);
+    assert_eq!([home.tenant.as_str(), far.tenant.as_str()], ["acme", "acme"]);
     assert_eq!(home.callee_call_id, far.caller_call_id);
     assert_eq!(home.cause.status, 486);
 }

@@ -249,6 +249,7 @@ fn a_replay_routes_a_forward_by_its_forwarding_number() {
     let routing = routing_with(listed);
     for (to, expected) in [("+49900123456", "rejected (603)"), (MOBILE, "carrier")] {
         let mut world = world_with(listed);
+        deliver(&mut world, CALLER, PBXS[1].1, "");
         let sent = call(&mut world, OFFICE, CALLER, to, &diversion(PBXS[1].1));
         if is_invite(&sent) {
             world.deliver(CARRIER, driver::response(&sent, 486, ""));
@@ -303,7 +304,7 @@ fn call_from_user(world: &mut World, user: &'static str) {
 fn another_user_is_presented_only_while_it_calls_and_never_pays() {
     let own = PBXS[0].1;
     let bob = "<sip:bob@example.com>";
-    assert_eq!(shown(&call_with(&mut world(), PHONE, bob, MOBILE, &diversion(own))), own);
+    assert_eq!(shown(&call_with(&mut world(), PHONE, bob, MOBILE, &diversion(own))), "403");
     let mut world = world();
     call_from_user(&mut world, "bob");
     assert_eq!(shown(&call_with(&mut world, PHONE, bob, MOBILE, "")), format!("{own} by {own}"));

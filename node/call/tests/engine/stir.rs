@@ -403,11 +403,11 @@ fn a_signed_call_that_a_pbx_forwards_keeps_its_signature_and_gets_a_div() {
 }
 
 #[test]
-fn a_call_that_a_pbx_claims_to_forward_never_gets_attestation_a() {
+fn a_call_that_a_pbx_only_claims_to_forward_is_signed_for_its_own_number() {
     for trust in [Trust::Untrusted, Trust::Trusted] {
         let own = format!("P-Asserted-Identity: <tel:+{ORIG}>\r\n");
         let invite = call("1", "+13125550000", "+12025550155", &own);
-        assert_eq!(claims(&forwarded(&mut screened_pbx(trust), invite))[0]["attest"], "B");
+        assert_eq!(claims(&forwarded(&mut screened_pbx(trust), invite))[0]["orig"]["tn"], ORIG);
     }
 }
 

@@ -10,7 +10,7 @@ use super::*;
 /// Returns a cluster whose audit entries 1 to 4 are two pairs of an intent and a result.
 fn audited() -> TestCluster {
     let cluster = TestCluster::of(1);
-    shown(&cluster, &["trunk", "disable", "a"]);
+    shown(&cluster, &["trunk", "disable", "a", "--yes"]);
     shown(&cluster, &["token", "revoke", "grafana", "--yes"]);
     cluster.block_on(cluster.control.audit.committed()).unwrap();
     cluster

@@ -68,17 +68,19 @@ fn an_emergency_number_without_a_route_needs_confirmation_and_is_an_advisory() {
     };
     let file = tempfile::NamedTempFile::new().unwrap();
     let path = file.path().to_str().unwrap();
-    std::fs::write(path, run("config show").replace("prefix = \"\"", "prefix = \"+\"")).unwrap();
+    let to_customer = "prefix = \"+\"\ntrunks = [\"carrier-a\"]";
+    std::fs::write(
+        path,
+        run("config show").replace("prefix = \"\"\ntrunks = [\"a\"]", to_customer),
+    )
+    .unwrap();
     let (_, error) = holdline(&["config", "apply", path, "--url", &cluster.url]).error();
     has(&error, &["leaves emergency calls to 112, 911 without a route"]);
     assert_eq!(advisory(), None);
     run(&format!("config apply {path} --yes"));
     assert_eq!(advisory().unwrap(), "emergency calls to 112, 911 have no route");
     run("route add 112 trunks=a emergency=true");
-    assert_eq!(advisory(), None, "911 is not needed where 112 is");
-    std::fs::write(path, run("config show") + "[emergency]\nnumbers = ['110', '911']\n").unwrap();
-    run(&format!("config apply {path}"));
-    assert_eq!(advisory().unwrap(), "emergency calls to 110, 911 have no route");
+    assert_eq!(advisory(), None, "all emergency calls can take that route");
 }
 
 #[test]

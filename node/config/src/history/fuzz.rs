@@ -17,9 +17,9 @@ const SECRET: &str = "correct-horse";
 
 /// The example without comments, with a secret and with the defaults of the sections that it omits.
 static START: LazyLock<ConfigHistory> = LazyLock::new(|| {
-    let omitted = CLUSTER_KEYS
-        .iter()
-        .filter(|key| !key.is_list && !CLUSTER_EXAMPLE.contains(&format!("[{}", key.name)));
+    let omitted = CLUSTER_KEYS.iter().filter(|key| {
+        !key.is_list && !key.keys.is_empty() && !CLUSTER_EXAMPLE.contains(&format!("[{}", key.name))
+    });
     let defaults: String = omitted.map(|key| with_defaults(key.name, &key.keys)).collect();
     let lines = CLUSTER_EXAMPLE.lines().chain(defaults.lines());
     let lines = lines

@@ -16,7 +16,7 @@ pub(super) fn read(table: &Table<'_>) -> Option<RaftTuning> {
         /// The number of log entries between snapshots.
         snapshot_threshold: ty::int(1..=MAX) => raft.snapshot_threshold;
         /// The number of log entries kept after a snapshot, so that a slow follower can catch up
-        /// from the log. The log also keeps at most 512 MiB, and no entry for more than a day.
+        /// from the log. The log also keeps at most 512 MiB, and no entry for more than an hour.
         trailing_logs: ty::int(0..=MAX) => raft.trailing_logs;
         /// The bandwidth limit for sending a snapshot to one node.
         snapshot_bytes_per_s: ty::int(1..=MAX) => raft.snapshot_bytes_per_s;

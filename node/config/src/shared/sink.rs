@@ -409,8 +409,8 @@ mod tests {
         for (keys, location) in [
             (format!("{POSTGRES}password = 'hunter2'"), "postgres://db/billing table holdline_cdrs"),
             (format!("{S3}secret = 'hunter2'\nprefix = '/a/b'"), "s3://b/a/b/ at https://s3"),
-            ("type = 'https'\nurl = 'https://h/{token}'\ntoken = 'hunter2'".into(), "https://h/{token}"),
-            ("type = 'https'\nurl = 'https://h/?v=2&sig={token}'\ntoken = 'hunter2'".into(), "https://h/?..."),
+            ("type = 'https'\nurl = 'https://h/{token}'\ntoken = 'hunter2'".into(), "https://h"),
+            ("type = 'https'\nurl = 'https://h/hunter2?sig=hunter2'".into(), "https://h"),
             (
                 "type = 'kafka'\nbrokers = ['k:1']\ntopic = 't'\nusername = 'u'\npassword = 'hunter2'".into(),
                 "topic t at k:1",
@@ -436,11 +436,6 @@ mod tests {
             (format!("{S3}secret = 's'\n[[sink]]\nname = 'b'\n{S3}secret = 's'"), "its own prefix"),
             (format!("{S3}secret = 's'\nprefix = 'a/./b'"), "remove that part"),
             (format!("{S3}secret = 's'\nprefix = 'a/../b'"), "remove that part"),
-            ("type = 'https'\nurl = 'https://h/?api_key=hunter2'".to_owned(), "write {token}"),
-            (
-                format!("type = 'https'\nurl = 'https://h/?{}'", "hunter2".repeat(4)),
-                "write {token}",
-            ),
             ("type = 'mysql'".to_owned(), "one of postgres"),
         ] {
             let error = sink(&keys).unwrap_err();

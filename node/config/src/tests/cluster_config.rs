@@ -62,7 +62,12 @@ fn the_documented_defaults_are_the_actual_defaults() {
     let route =
         section("route").replace("[route]", "[[route]]").replace("time_zone = \"UTC\"\n", "");
     let mut text = VALID.replace("[[route]]\n", &(section("trunk.dialog_keepalive") + &route));
-    text.extend(CLUSTER_KEYS.iter().filter(|key| !key.is_list).map(|key| section(key.name)));
+    text.extend(
+        CLUSTER_KEYS
+            .iter()
+            .filter(|key| !key.is_list && !key.keys.is_empty())
+            .map(|key| section(key.name)),
+    );
     text.push_str(&section("sip.session_timer"));
     assert!(text.contains("\nt1_ms = 500\n") && text.contains("\ncdrs = \"90d\"\n"), "{text}");
     assert_eq!(load_cluster(&text).unwrap(), load_cluster(VALID).unwrap());
@@ -184,26 +189,12 @@ fn an_oversized_document_is_rejected() {
 }
 
 #[test]
-fn a_trunk_without_sources_claims_no_address_and_needs_a_route() {
-    let (config, warnings) =
+fn a_trunk_without_sources_claims_no_address() {
+    let (config, _) =
         load_cluster(&format!("{VALID}[[trunk]]\nname = 'b'\n{ADDRESS}\nsources = []\n")).unwrap();
     let routing = config.routing().unwrap();
     let source = routing.source(&IpAddr::from([127, 0, 0, 1]).into(), &NoNames).unwrap();
     assert_eq!(source.name.as_str(), "carrier-a");
-    assert_eq!(warnings, ["no route uses trunk \"b\""]);
-    let (_, warnings) = load_cluster(VALID.split("[[route]]").next().unwrap()).unwrap();
-    assert!(warnings[0].starts_with("there is no [[route]]"), "{warnings:?}");
-}
-
-#[test]
-fn the_dial_plan_of_a_country_needs_its_emergency_numbers() {
-    let listed = "[emergency]\nnumbers = ['110']";
-    for (country, emergency, count) in [(49, "", 1), (49, listed, 0), (1, "", 0)] {
-        let rule = format!("rules.callee = [{{ format = 'e164', country = {country} }}]");
-        let (_, warnings) = load_cluster(&format!("{VALID}{rule}\n{emergency}")).unwrap();
-        assert_eq!(warnings.len(), count, "{warnings:?}");
-        assert!(warnings.iter().all(|warning| warning.contains("only 112 and 911")));
-    }
 }
 
 #[test]

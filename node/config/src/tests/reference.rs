@@ -159,9 +159,13 @@ fn key_table<'a>(page: &mut String, path: &str, keys: impl Iterator<Item = &'a C
 fn configuration_reference_is_current() {
     let mut page = INTRODUCTION.to_owned();
     for (title, keys) in [("Node file", &*NODE_KEYS), ("Cluster configuration", &*CLUSTER_KEYS)] {
-        assert!(keys.iter().all(|key| !key.keys.is_empty()), "top-level keys must be tables");
-        let names: Vec<_> = keys.iter().map(|key| format!("`{}`", key.name)).collect();
+        let names: Vec<_> = keys
+            .iter()
+            .filter(|key| !key.keys.is_empty())
+            .map(|key| format!("`{}`", key.name))
+            .collect();
         writeln!(page, "\n## {title}\n\nSections: {}.", names.join(", ")).unwrap();
+        key_table(&mut page, "", keys.iter().filter(|key| key.keys.is_empty()));
         sections(&mut page, "", keys, &mut Vec::new());
     }
     page.push_str(ENVIRONMENT);

@@ -318,7 +318,8 @@ fn an_edit_goes_to_the_row_that_has_or_gets_the_resource() {
     use ConfigSection::{Application, Barring, Route, Tenant, Trunk};
     let table = table();
     for (section, line, scope, expected) in [
-        (Tenant, "set new profile=small", None, "new"),
+        (Tenant, "add new profile=small", None, "new"),
+        (Tenant, "set acne cps=1", None, "did you mean \"acme\""),
         (Tenant, "set default cps=1", None, "the document"),
         (Tenant, "remove acne", None, "did you mean \"acme\""),
         (Route, "add +1 tenants=acme", None, "the document"),

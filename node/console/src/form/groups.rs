@@ -74,8 +74,8 @@ const MEDIA: (&str, &str) = (
 );
 
 const TENANT: Outline = &[
-    ("General", "description profile"),
-    ("Limits", "channels cps"),
+    ("General", "description profile country"),
+    ("Limits", "channels cps allow_premium"),
     (
         "Billing",
         "sell_deck inbound_deck prepaid credit_limit daily_limit low_balance currency unpriced",
@@ -94,7 +94,7 @@ const TRUNK: Outline = &[
     ("Limits", "channels cps"),
     ("Authentication of its calls", "auth peer_credentials tech_prefix trusted"),
     ("Login and registration at the carrier", "credentials register registration"),
-    ("Numbers and headers of calls from it", "called_number inbound"),
+    ("Numbers and headers of calls from it", "country called_number inbound"),
     ("Numbers and headers of calls to it", "outbound"),
     ("Failover", "progress_timeout_ms failover_statuses status_map"),
     ("Features", "application voicemail recording messages redirect refer diversion"),

@@ -358,6 +358,7 @@ impl ConfigChange {
             effects.extend(new.effects(&old, context)?);
             effects.extend(removed_prefixes(active, &plan.shared, context)?);
             effects.extend(restricted_trunks(active, &plan.shared, context)?);
+            effects.extend(changed_country(active, &plan.shared));
             effects.extend(lost_emergency_routes(active, &plan.shared));
             effects.extend(narrowed_sinks(active, &plan.shared));
             effects.extend(shorter_trace_retention(active, &plan.shared));
@@ -426,6 +427,12 @@ pub(crate) fn check_rights(
         Some(section) => Err(ClusterApiError::SectionForbidden { section: section.clone(), role }),
         None => Ok(()),
     }
+}
+
+/// Describes the change or removal of the cluster's country.
+fn changed_country(old: &SharedConfig, new: &SharedConfig) -> Option<String> {
+    let was = old.country.filter(|_| old.country != new.country)?.region;
+    Some(format!("stops reading numbers and emergency numbers as they are dialed in {was}"))
 }
 
 /// Describes the emergency numbers that had a route, and have none in the new version.

@@ -11,7 +11,7 @@ use holdline_model::delivery::{Queue, QueueId};
 use holdline_model::limit::{Capacity, Customer};
 use holdline_model::number::{NumberTable, NumberTarget};
 use holdline_model::recording::RecordingUsage;
-use holdline_model::{Money, Name, UserCount, counted};
+use holdline_model::{DialedNumber, Money, Name, UserCount, counted};
 use holdline_routing::{ApplicationRoute, RecordingPolicy, TrunkRole};
 use holdline_storage::CdrQuery;
 
@@ -237,7 +237,10 @@ fn foreign_caller_ids(scope: &Scope<'_>, numbers: &NumberTable) -> Vec<String> {
         scope.tenants().map(|tenant| ("tenant", &tenant.name, &tenant.name, &tenant.inbound));
     let foreign = trunks.chain(tenants).filter_map(|(kind, name, tenant, rules)| {
         let number = rules.default_caller_id.as_deref()?;
-        let owner = numbers.get(number.parse().ok()?)?.tenant;
+        let translated = rules.translated_caller(number);
+        let digits = DialedNumber::new(&translated).international();
+        let e164 = digits.map_or_else(|| number.to_owned(), |digits| format!("+{digits}"));
+        let owner = numbers.get(e164.parse().ok()?)?.tenant;
         (owner != tenant.as_str()).then(|| {
             format!(
                 "{kind} \"{name}\" presents {number} as its `inbound.default_caller_id`, but that \

@@ -63,12 +63,21 @@ impl Routing {
         if self.is_carrier(origin.trunk) {
             return false;
         }
-        let Some(national) = DialPlan::as_national(digits, self.country_of(origin)) else {
-            return !DialPlan::is_possible(digits);
-        };
+        let home = self.country_of(origin);
         let terms = |number: &str| self.price_terms(number, &trunk.name, origin);
-        let other = terms(&national);
-        !DialPlan::is_possible(digits) || (other != [None, None] && other != terms(called))
+        let costs_else = |national: &str| {
+            let other = terms(national);
+            other != [None, None] && other != terms(called)
+        };
+        if DialPlan::as_national(digits, home).is_some_and(|national| costs_else(&national)) {
+            return true;
+        }
+        // What cannot be an international number is a local one, in any country unless we know it.
+        let is_read_in = |plan: &DialPlan| {
+            costs_else(&format!("+{}{digits}", plan.code)) && plan.is_national(digits)
+        };
+        !DialPlan::is_possible(digits)
+            && (home.is_some() || DialPlan::without_prefix(digits.len()).any(is_read_in))
     }
 
     /// Returns the terms at which a call sells, and those at which it is bought.

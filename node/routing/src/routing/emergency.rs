@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use holdline_model::Name;
+use holdline_model::{DialedNumber, Name};
 
 use super::{Dialled, ResolvedRoute, Route, Routing, TrunkRole};
 use crate::{CallOrigin, DialPlan, RouteBy};
@@ -67,17 +67,42 @@ impl Routing {
             || self.routes_of(&number).any(|resolved| resolved.route.is_emergency(&number))
     }
 
-    /// Like [`Self::is_emergency_number`], and also true if it is one after an access code, or is a helpline.
+    /// Returns false only if no usual rule or prefix can turn `uri` into an emergency number.
     #[must_use]
     pub fn may_become_emergency(&self, uri: &str) -> bool {
         let number = Self::number(uri);
-        let mut tails = (0..=MAX_ACCESS_CODE).filter_map(|start| number.get(start..));
-        self.is_emergency_number(uri)
+        let number = DialedNumber::new(&number).without_terminators();
+        let mut tails = (0..number.len()).filter_map(|start| number.get(start..));
+        number.len() <= SHORT_CODE_DIGITS
+            || self.is_emergency_number(uri)
             || tails.any(|tail| {
                 self.is_configured_emergency(tail)
                     || DialPlan::is_emergency_anywhere(tail)
-                    || self.home.is_some_and(|plan| plan.is_helpline(tail))
+                    || (tail.len() == 3 && DialPlan::is_helpline_anywhere(tail))
             })
+    }
+
+    /// Returns the emergency number that a customer's PBX has written like any other: after `+`, a country
+    /// code or the digit for an outside line, or before `#`.
+    pub(super) fn emergency_within<'a>(
+        &self,
+        number: &'a str,
+        origin: &CallOrigin<'_>,
+    ) -> Option<&'a str> {
+        let dialed = DialedNumber::new(number).without_terminators();
+        let (prefix, short) = dialed.split_at_checked(dialed.len().checked_sub(3)?)?;
+        if prefix.len() > MAX_PREFIX || short == number || !self.is_listed_emergency(short, origin)
+        {
+            return None;
+        }
+        let code = prefix.strip_prefix('+').or_else(|| prefix.strip_prefix("00"));
+        let is_home = |code: &str| self.country_of(origin).is_none_or(|plan| plan.code == code);
+        let is_usual = matches!(prefix, "" | "+" | "0" | "9")
+            || (prefix == "1" && short == "911")
+            || code.is_some_and(|code| !DialPlan::of_code(code).is_empty() && is_home(code));
+        let route = self.first_open(self.routes_of(number), number, origin);
+        let leaves = route.is_none_or(|resolved| self.leads_to_carrier(resolved));
+        (is_usual && leaves && !self.is_carrier(origin.trunk)).then_some(short)
     }
 
     /// Returns whether a number is an emergency number whichever route it takes.
@@ -209,8 +234,8 @@ pub const EMERGENCY_NUMBERS: [&str; 2] = ["112", "911"];
 /// The further numbers that a mobile phone without a SIM card accepts (the same section).
 const COMMON_NUMBERS: [&str; 6] = ["000", "08", "110", "118", "119", "999"];
 
-/// The most digits that a PBX dials for an outside line.
-const MAX_ACCESS_CODE: usize = 2;
+/// The length of `00` and the longest country code.
+const MAX_PREFIX: usize = 5;
 
 /// Maximum length of a short code. An emergency short code is never translated.
 pub(super) const SHORT_CODE_DIGITS: usize = 6;

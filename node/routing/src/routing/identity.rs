@@ -95,6 +95,13 @@ impl<'a> Sources<'a> {
     }
 
     fn has(&self, trunk: &Trunk) -> bool {
+        let shares_with = |holder: &&Trunk| {
+            holder.is_customer_of(&trunk.tenant)
+                || (is_by_own_name(holder) && holder.host_name() == trunk.host_name())
+        };
+        if is_by_own_name(trunk) && !self.sample.iter().any(shares_with) {
+            return false;
+        }
         !self.is_empty() && trunk.claims(&self.sender, self.names) == self.best
     }
 }

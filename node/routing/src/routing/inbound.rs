@@ -9,6 +9,7 @@ use holdline_model::{Cause, DialedNumber, EndReason, Name, NumberForward};
 
 use super::emergency::SHORT_CODE_DIGITS;
 use super::{Dialled, Forward, Routing, with_number};
+use crate::DialPlan;
 use crate::{Barring, CallOrigin, RouteBy, RuleStage, Rules, Steps};
 
 /// A call as received.
@@ -109,8 +110,20 @@ impl Routing {
         };
         let stays = || Self::number(call.uri).len() <= SHORT_CODE_DIGITS && is_emergency(call.uri);
         let uri = Self::translated(call.uri, call.dialled_by.unwrap_or(rules)).filter(|_| !stays());
-        let is_emergency = is_emergency(uri.as_deref().unwrap_or(call.uri));
-        (uri, is_emergency)
+        let translated = uri.as_deref().unwrap_or(call.uri);
+        let is_emergency = is_emergency(translated);
+        if is_emergency || call.is_to_user {
+            return (uri, is_emergency);
+        }
+        let number = Self::number(translated);
+        if let Some(short) = self.emergency_within(&number, origin) {
+            return (Some(with_number(translated, short)), true);
+        }
+        let dialed = DialedNumber::new(&number);
+        let digits = dialed.international().filter(|_| matches!(dialed.exit(), "+" | "00"));
+        let plain = digits.and_then(DialPlan::without_zero);
+        let plain = plain.map(|digits| with_number(translated, &[dialed.exit(), &digits].concat()));
+        (plain.or(uri), false)
     }
 
     /// Applies the inbound rules and call barring, and decides whether this is an emergency call.
@@ -131,8 +144,8 @@ impl Routing {
         steps: &mut Steps,
     ) -> ScreenedCall {
         if !self.has_rules() {
-            let (_, is_emergency) = self.called(call, Rules::NONE, &call.origin);
-            return ScreenedCall { is_emergency, ..ScreenedCall::default() };
+            let (uri, is_emergency) = self.called(call, Rules::NONE, &call.origin);
+            return ScreenedCall { uri, is_emergency, ..ScreenedCall::default() };
         }
         let rules = self.inbound_rules(call.origin.trunk, call.origin.tenant);
         let received = call.origin.caller;

@@ -228,12 +228,16 @@ impl Selector {
             None => {}
             Some(Exclusion::Reach | Exclusion::Ambiguous) => return Err(TrunkChoice::NoRoute),
             Some(Exclusion::TwoPrices) => {
-                let text = "the number may be national or international: dial it with its prefix, \
-                            or set `country`";
+                let text = match routing.country_of(&request.origin) {
+                    Some(_) => "the dial plan: the number needs its area code or its prefix",
+                    None => {
+                        "the dial plan: the number may be national or international, so set `country`"
+                    }
+                };
                 return Err(TrunkChoice::Rejected(EndReason::Barred.cause_with(484, text)));
             }
             Some(Exclusion::Premium) => {
-                let text = "satellite and foreign premium numbers need `allow_premium`";
+                let text = "default: satellite and foreign premium numbers need `allow_premium`";
                 return Err(TrunkChoice::Rejected(EndReason::Barred.cause_with(403, text)));
             }
             Some(Exclusion::Barred) => {

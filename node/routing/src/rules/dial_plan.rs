@@ -79,7 +79,7 @@ impl DialPlan {
     }
 
     /// Returns the plans that share a calling code, the main one first.
-    pub(super) fn of_code(code: &str) -> &'static [Self] {
+    pub(crate) fn of_code(code: &str) -> &'static [Self] {
         let start = PLANS.partition_point(|plan| plan.code < code);
         let end = PLANS.partition_point(|plan| plan.code <= code);
         &PLANS[start..end]
@@ -102,6 +102,11 @@ impl DialPlan {
         self.helplines.is_all_of(number)
     }
 
+    /// Returns whether any country has this helpline.
+    pub(crate) fn is_helpline_anywhere(number: &str) -> bool {
+        PLANS.iter().any(|plan| plan.is_helpline(number))
+    }
+
     /// Returns a number without the international prefix, if it has one.
     pub(super) fn without_exit<'a>(&self, number: &'a str) -> Option<&'a str> {
         if self.exits.text == self.exit {
@@ -122,7 +127,7 @@ impl DialPlan {
     }
 
     /// Returns whether digits without any prefix can be a full number of the country.
-    pub(super) fn is_national(&self, digits: &str) -> bool {
+    pub(crate) fn is_national(&self, digits: &str) -> bool {
         digits.len() >= DialedNumber::MIN_DIGITS && self.any.is_all_of(digits)
     }
 
@@ -147,10 +152,27 @@ impl DialPlan {
         plan.map(|plan| format!("+{}{digits}", plan.code))
     }
 
+    /// Returns the countries that dial numbers of this length without any prefix.
+    pub(crate) fn without_prefix(length: usize) -> impl Iterator<Item = &'static Self> {
+        PLANS.iter().filter(move |plan| plan.trunk.is_empty() && plan.lengths.contains(&length))
+    }
+
+    /// Returns a country code and a national number without the 0 between them, as in `+44 (0)20…`, if they
+    /// have one. Some carriers drop it, so it must not hide the number.
+    pub(crate) fn without_zero(international: &str) -> Option<String> {
+        let (code, national) = split(international);
+        let rest = national.strip_prefix('0')?;
+        let plans = Self::of_code(code);
+        let is_prefix =
+            plans.first()?.trunk == "0" && !plans.iter().any(|plan| plan.is_national(national));
+        is_prefix.then(|| [code, rest].concat())
+    }
+
     /// Returns whether a country code and a national number reach a satellite network, or a premium
     /// service outside the country `home`.
     pub(crate) fn is_foreign_premium(international: &str, home: Option<&Self>) -> bool {
-        let (code, national) = split(international);
+        let plain = Self::without_zero(international);
+        let (code, national) = split(plain.as_deref().unwrap_or(international));
         let is_premium = |plan: &Self| {
             let found = plan.premium.start().and_then(|start| start.find(national.as_bytes()));
             found.is_some_and(|found| {

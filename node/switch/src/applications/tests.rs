@@ -78,7 +78,7 @@ async fn a_signed_request_returns_the_verbs() {
     let fetch = fetch(Dialect::Json, &format!("{url}?secret=1"), None);
     let Fetched { result, steps } = run(&Fetcher::new(Clock::start()), &fetch).await;
     assert_eq!(result, Ok(vec![Verb::Hangup].into()));
-    assert!(steps[0].1.ends_with(&format!("{url} returned Hangup")), "{steps:?}");
+    assert!(steps[0].1.ends_with(&format!("{} returned Hangup", url_origin(&url))), "{steps:?}");
     let request = requests.recv().unwrap();
     assert!(request.contains(&format!("webhook-id: {}-1\r\n", fetch.call)), "{request}");
     assert!(request.contains("webhook-signature: v1,") && request.contains(r#""to":"+2""#));
@@ -136,7 +136,10 @@ async fn a_redirect_is_signed_for_its_url_which_is_the_base_of_the_document() {
         let (url, _) = server_with(status, format!("location: {moved}\r\n"), "");
         let fetch = fetch(Dialect::Twilio, &url, None);
         let Fetched { result, steps } = run(&Fetcher::new(Clock::start()), &fetch).await;
-        assert!(steps[0].1.contains(&format!("redirected to {moved}")), "{steps:?}");
+        assert!(
+            steps[0].1.contains(&format!("redirected to {},", url_origin(&moved))),
+            "{steps:?}"
+        );
         let again = Endpoint { url: moved.clone(), method: HttpMethod::Post };
         assert_eq!(result.unwrap().verbs, [Verb::Redirect(again)]);
         let fields = holdline_twiml::fetch_fields(&fetch, "");

@@ -84,8 +84,8 @@ fn emergency_numbers_and_routes_bypass_source_limits_and_bans() {
     let trunk = "[[trunk]]\nname = 'a'\naddress = '192.0.2.1'\n[[route]]\ntrunks = ['a']\n";
     for (more, expected) in [
         ("prefix = ''\n", &["112"][..]),
-        ("prefix = ''\n[emergency]\nnumbers = ['110', '911*']\n", &["110", "112", "9112"]),
-        ("prefix = '110'\nemergency = true\n", &["110", "112"]),
+        ("prefix = ''\n[emergency]\nnumbers = ['1055', '911*']\n", &["1055", "112", "9112"]),
+        ("prefix = '1055'\nemergency = true\n", &["1055", "112"]),
         ("prefix = ''\nemergency = true\nfrom_trunks = ['a']\n", &["112"]),
     ] {
         let protection = strict();
@@ -100,7 +100,7 @@ fn emergency_numbers_and_routes_bypass_source_limits_and_bans() {
             assert_eq!(passes_from(&protection, "198.51.100.66", number), limiter, "{number}");
             limiter
         };
-        let numbers = ["110", "112", "9112", "911234567890", "+4969"].into_iter();
+        let numbers = ["1055", "112", "9112", "911234567890", "+4969"].into_iter();
         assert_eq!(numbers.filter(passes_both).collect::<Vec<_>>(), expected, "{more}");
     }
 }

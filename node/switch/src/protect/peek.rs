@@ -163,7 +163,8 @@ mod tests {
             ("INVITE", "sip:112@b", true),
             ("CANCEL", "sip:112@b", true),
             ("INVITE", "urn:service:sos", true),
-            ("INVITE", "sip:113@b", false),
+            ("INVITE", "sip:113@b", true),
+            ("INVITE", "sip:555@b", false),
             ("REGISTER", "sip:112@b", false),
         ] {
             assert_eq!(

@@ -74,7 +74,6 @@ impl ApiToken {
                 other.digest != child.digest && other.created_at <= child.created_at
             });
             child.digest != self.digest
-                && child.created_at >= parent.created_at
                 && (child.tenant == parent.tenant || (parent.tenant.is_none() && !has_nearer))
         };
         let mut found = vec![self];

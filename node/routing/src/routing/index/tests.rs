@@ -8,6 +8,7 @@ use rand::{RngExt as _, SeedableRng as _};
 use rand_xoshiro::SplitMix64;
 
 use super::*;
+use crate::routing::identity::is_by_own_name;
 use crate::{
     Names, NoNames, PeerSecret, Routing, Sender, TenantRoutes, TrunkAuth, TrunkPolicy, TrunkProxy,
     TrunkRole,
@@ -172,8 +173,33 @@ impl Scan {
         ranked.max().map(|(.., name)| name)
     }
 
-    /// Returns the selected trunks that match a sender by their host name only, and yield to a network.
+    /// Returns the selected customers that only their host name puts at the address of somebody else.
+    fn latecomers(&self, sender: &Sender, is_selected: impl Fn(&Trunk) -> bool) -> BTreeSet<&Name> {
+        let found = self
+            .trunks
+            .iter()
+            .filter(|trunk| is_selected(trunk) && trunk.claims(sender, &Dns).is_some());
+        let (named, mut holders): (Vec<&Trunk>, Vec<&Trunk>) =
+            found.partition(|trunk| is_by_own_name(trunk));
+        holders.retain(|trunk| {
+            trunk.policy.proof.by_source
+                && (trunk.sources.is_empty()
+                    || trunk.networks().any(|block| block.contains(sender.address)))
+        });
+        for host in Dns.hosts_at(sender.address.to_canonical()) {
+            if holders.is_empty() {
+                holders.extend(named.iter().filter(|trunk| trunk.host_name() == Some(&host)));
+            }
+        }
+        let is_late =
+            |trunk: &&Trunk| !holders.iter().any(|holder| holder.is_customer_of(&trunk.tenant));
+        named.iter().copied().filter(is_late).map(|trunk| &trunk.name).collect()
+    }
+
+    /// Returns the latecomers, and the selected trunks that match a sender by their host name only, and yield to a network.
     fn captors(&self, sender: &Sender, is_selected: impl Fn(&Trunk) -> bool) -> BTreeSet<&Name> {
+        let late = self.latecomers(sender, &is_selected);
+        let is_selected = |trunk: &Trunk| is_selected(trunk) && !late.contains(&trunk.name);
         let mut by_name = Vec::new();
         let mut others = Vec::new();
         for (position, trunk) in self.trunks.iter().enumerate() {
@@ -191,7 +217,7 @@ impl Scan {
         let host = Cidr::host(sender.address.to_canonical());
         let has_network = networks.any(|block| *block != host && block.contains(sender.address));
         by_name.retain(|(own, _)| has_network && others.iter().all(|(other, _)| other < own));
-        by_name.into_iter().map(|(_, name)| name).collect()
+        by_name.into_iter().map(|(_, name)| name).chain(late).collect()
     }
 
     fn check_sources(&self, routing: &Routing, sender: &Sender, named: SocketAddr) {

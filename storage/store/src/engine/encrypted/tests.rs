@@ -192,17 +192,18 @@ fn put_one(engine: &EncryptedEngine, table: Table, value: &[u8]) {
 }
 
 #[test]
-fn by_default_only_values_with_sdes_keys_are_encrypted() {
+fn by_default_only_the_log_and_the_calls_are_encrypted() {
     let inner = MemoryEngine::new();
     let writer = sdes_engine(&inner, 1, 1);
     let restarted = sdes_engine(&inner, 1, 2);
     fill(&writer);
     for table in Table::ALL {
-        assert_eq!(all(&inner, table), all(&restarted, table), "{table:?}");
+        let is_plain = all(&inner, table) == all(&restarted, table);
+        assert_eq!(is_plain, !matches!(table, Table::Log | Table::Calls), "{table:?}");
     }
     assert_eq!(writer.index_key(), inner.index_key());
     for table in [Table::Log, Table::Calls] {
-        for value in [SDES.to_vec(), SDES.to_ascii_uppercase()] {
+        for value in [SDES.to_vec(), b"Digits=SECRET".to_vec()] {
             put_one(&writer, table, &value);
             let stored = inner.get(table, &[1]).unwrap().unwrap();
             assert!(!stored.windows(6).any(|window| window == b"SECRET"), "{table:?}");
