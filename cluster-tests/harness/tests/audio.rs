@@ -302,7 +302,8 @@ async fn a_recording_has_both_parties_before_and_after_its_node_is_killed() {
     let call = rig.relayed(0, 1, [recording(), recording()]).await;
     call.caller.stream.hold_sine(TONES_HZ[0], 3_000);
     call.callee.stream.hold_sine(TONES_HZ[1], 3_000);
-    recording_that(&rig, "stored audio", |view| view.duration_ms >= 1_000).await;
+    let id = recording_that(&rig, "stored audio", |view| view.duration_ms >= 1_000).await.id;
+    until("two copies", async || holders(&mut rig, &id).len() == 2).await;
 
     rig.cluster.kill(1).unwrap();
     let stream = &call.callee.stream;

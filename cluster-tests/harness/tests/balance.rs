@@ -64,7 +64,7 @@ async fn calls_through_all_nodes_end_when_the_money_does() {
     })
     .await;
 
-    cli(&stage.cluster, "tenant set caller credit_limit=1000");
+    cli(&stage.cluster, "tenant set caller prepaid= credit_limit=1000");
     let calls = stage.bring_up(1, 3).await.unwrap();
     cli(&stage.cluster, "tenant set caller credit_limit=0");
     stage.wait_over(&calls).await.unwrap();

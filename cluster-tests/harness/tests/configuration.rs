@@ -372,7 +372,7 @@ async fn initial_secrets_are_encrypted_and_survive_key_rotation_and_restore() {
     cli(&cluster, "key rotate --cluster");
     write(&cluster, "backup.key", &"07".repeat(32));
     cli(&cluster, "snapshot save c.hlb --key-file backup.key");
-    cluster.kill(1).unwrap();
+    cluster.node(1).unwrap().terminate(Duration::from_secs(30)).await.unwrap();
     let data = cluster.dir().join("node-1");
     let lost = cluster.dir().join("lost");
     assert!(holds(&data, "its-user") && !holds(&data, PASSWORD) && !holds(&data, token));

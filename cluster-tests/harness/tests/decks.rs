@@ -89,7 +89,8 @@ pub(crate) async fn call(cluster: &Cluster, through: u64, number: &str) -> Optio
     plan.number = number.to_owned();
     let report = plan.start(cluster.dir(), number).unwrap().wait(LIMIT).await.unwrap();
     let cdrs = cluster.admin(through).cdrs().await.unwrap();
-    (report.successful == 1).then(|| cdrs.last().unwrap().clone())
+    (report.successful == 1)
+        .then(|| cdrs.into_iter().rfind(|cdr| cdr.kind == holdline_api::CdrKind::Call).unwrap())
 }
 
 #[tokio::test]

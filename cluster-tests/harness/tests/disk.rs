@@ -117,6 +117,7 @@ async fn node_with_a_full_disk_gives_its_calls_to_other_nodes() {
     );
     wait_disk_check(&admin, true).await;
 
+    stage.declare(Condition::Restarting);
     volume.fill("to-94", all * 6 / 100).unwrap();
     wait_disk_check(&admin, false).await;
     assert!(gauge(&admin, "holdline_disk_protection_active").await > 0.5);

@@ -201,7 +201,8 @@ async fn plaintext_directory_contains_numbers() {
     stage.hang_up(&numbers).await.unwrap();
     stage.cdrs_of(&numbers).await.unwrap();
     for id in 1..=3 {
-        stage.cluster.kill(id).unwrap();
+        // The log is encrypted, so the CDRs must be flushed.
+        stage.cluster.node(id).unwrap().terminate(Duration::from_secs(60)).await.unwrap();
     }
     let data = stage.cluster.dir().join("node-1");
     assert_ne!(with(&data, &numbers[0]), [] as [PathBuf; 0]);

@@ -204,7 +204,8 @@ async fn transfer(rig: &Rig) {
 async fn bad_input_is_contained() {
     let more_per_node = "[media]\nports = \"20000-20063\"\n".into();
     let options = ClusterOptions { more_per_node, ..one_node() };
-    let rig = Rig::start(&options, &[RELAY, "", ""], "[alarms]\nraise_after_ms = 200\n").await;
+    let trunks = [RELAY, "", "", &format!("{RELAY}\ntenant = 'caller'")];
+    let rig = Rig::start(&options, &trunks, "[alarms]\nraise_after_ms = 200\n").await;
     a_third_party_neither_redirects_nor_injects(&rig).await;
     sdp_cannot_aim_the_relay_at_loopback(&rig).await;
     unparsable_sdp_passes_only_without_the_relay(&rig).await;
@@ -257,13 +258,16 @@ async fn unparsable_sdp_passes_only_without_the_relay(rig: &Rig) {
 
 async fn ports_run_out_and_are_reused(rig: &Rig) {
     // Each call takes four of the 64 ports, and an eighth of them is the reserve.
-    const CAPACITY: usize = 14;
+    // One tenant gets two thirds of them.
     for _ in 0..2 {
         let mut active = Vec::new();
-        while active.len() < CAPACITY {
-            active.push(rig.call(0, 1, [muted(), muted()]).await);
+        for (phone, capacity) in [(0, 11), (3, 14)] {
+            while active.len() < capacity {
+                active.push(rig.call(phone, 1, [muted(), muted()]).await);
+            }
+            let further = rig.phones[phone].dial("31001", rig.cluster.sip(1), plain()).unwrap();
+            assert_matches!(further.established().await, Err(AudioError::Rejected(503)));
         }
-        rig.assert_unavailable().await;
         until("the alarm is raised", async || rig.has_alarm("media_ports_exhausted").await).await;
         futures::future::try_join_all(active.iter().map(Conversation::hang_up)).await.unwrap();
     }
@@ -405,7 +409,7 @@ async fn sdes_keys_reach_no_file_and_survive_a_key_rotation_and_a_restart() {
     let dir = rig.cluster.dir().to_owned();
     let assert_no_key = || assert_eq!(with(&dir, KEY).first(), None);
     rig.call(0, 1, [muted(), muted()]).await.hang_up().await.unwrap();
-    assert!(!with(&dir, "o=phone ").is_empty(), "the search must find SDP that has no key");
+    assert!(!with(&dir, "phone-30").is_empty(), "the search must find plaintext");
     assert_no_key();
     fill_log(&rig.cluster).await;
     let backup = dir.join("cluster.hlb");

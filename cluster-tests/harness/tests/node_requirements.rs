@@ -9,6 +9,7 @@ use holdline_cluster_tests::cluster::{Cluster, ClusterOptions, SipTransport};
 use holdline_cluster_tests::stage::Stage;
 
 use crate::configuration::{assert_rejected, cli};
+use crate::trunks::disable_path;
 use crate::trunks::trunk;
 use crate::until;
 
@@ -81,7 +82,8 @@ async fn a_renamed_trunk_keeps_its_calls_and_stays_disabled() {
     let numbers = stage.bring_up(3, 1).await.unwrap();
     let cluster = &stage.cluster;
     for (method, state) in [("POST", "disabled"), ("DELETE", "up"), ("POST", "disabled")] {
-        let response = cluster.admin(1).request(method, "/v1/trunks/callee/disable").await.unwrap();
+        let response =
+            cluster.admin(1).request(method, &disable_path(method, "callee")).await.unwrap();
         assert_eq!(response.status, 202);
         for id in 1..=3 {
             // The gauge shows the state that routing uses.

@@ -4,13 +4,13 @@
 use std::io::Read as _;
 use std::path::Path;
 use std::process::{Command, Stdio};
-use std::sync::Arc;
 use std::time::Duration;
 
 use holdline_cluster_tests::cluster::{Cluster, ClusterOptions, Volume};
 use holdline_cluster_tests::stage::Stage;
+use holdline_config::Config;
 use holdline_model::GroupId;
-use holdline_storage::{CdrQuery, RocksEngine, RocksOptions, SnapshotStore, StateStore};
+use holdline_storage::{CdrQuery, SnapshotStore, StateStore};
 
 use crate::balance::{assert_reconciles, make_prepaid};
 use crate::configuration::cli;
@@ -29,10 +29,11 @@ fn options() -> ClusterOptions {
 
 /// Returns whether a stopped node has a checkpoint with active calls and with some CDRs, but fewer
 /// than `cdrs`. It then has to replay the end of a call on top of an earlier charge.
-fn must_replay_charges(data_dir: &Path, cdrs: usize) -> bool {
-    let engine = RocksEngine::open(&data_dir.join("db"), &RocksOptions::default()).unwrap();
-    let snapshots = SnapshotStore::open(&data_dir.join("snapshots")).unwrap();
-    let state = StateStore::open(Arc::new(engine), GroupId(0), &snapshots).unwrap().reader();
+fn must_replay_charges(node_file: &Path, cdrs: usize) -> bool {
+    let config = Config::load(node_file).unwrap();
+    let engine = holdline_server::open_engine_read_only(&config).unwrap();
+    let snapshots = SnapshotStore::open(&config.node.data_dir.join("snapshots")).unwrap();
+    let state = StateStore::open(engine, GroupId(0), &snapshots).unwrap().reader();
     let has_calls = state.count_calls().unwrap().values().any(|counts| counts.active() > 0);
     let stored = state.cdrs(&CdrQuery { limit: 1_000, ..CdrQuery::default() });
     has_calls && stored.is_ok_and(|page| (1..cdrs).contains(&page.cdrs.len()))
@@ -56,8 +57,8 @@ async fn all_gone_at_once(mut stage: Stage, mut strike: impl FnMut(&mut Cluster)
         let before = stage.cdrs().await.unwrap();
         strike(&mut stage.cluster);
         // Only this node's database is opened, so the others recover on their own.
-        let data_dir = &stage.cluster.node(1).unwrap().data_dir;
-        has_replayed |= must_replay_charges(data_dir, before.len());
+        let node_file = &stage.cluster.node(1).unwrap().config;
+        has_replayed |= must_replay_charges(node_file, before.len());
         for id in 1..=3 {
             stage.cluster.restart(id).unwrap();
         }

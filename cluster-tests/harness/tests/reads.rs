@@ -8,6 +8,8 @@ use holdline_cluster_tests::cluster::{Cluster, ClusterOptions};
 use holdline_cluster_tests::stage::Stage;
 use tokio::time::Instant;
 
+use crate::trunks::disable_path;
+
 const READS: [&str; 6] =
     ["/v1/calls", "/v1/cdrs", "/v1/users", "/v1/registrations", "/v1/limits", "/v1/trunks"];
 
@@ -25,7 +27,7 @@ async fn acknowledged_write_is_visible_on_every_node() {
     let cluster = Cluster::start(&ClusterOptions::default()).await.unwrap();
     for (round, writer) in [1, 2, 3, 1, 2, 3].into_iter().enumerate() {
         let method = if round % 2 == 0 { "POST" } else { "DELETE" };
-        let changed = cluster.admin(writer).request(method, "/v1/trunks/callee/disable").await;
+        let changed = cluster.admin(writer).request(method, &disable_path(method, "callee")).await;
         assert_eq!(changed.unwrap().status, 202);
         for reader in [1, 2, 3] {
             let trunk = cluster.admin(reader).fetch(api::get_trunk("callee")).await.unwrap();

@@ -175,7 +175,8 @@ async fn a_country_gives_the_number_that_is_sent_and_priced() {
     ] {
         assert_eq!(exchange.dial(ACME, dialed, "").await, format!("{ACME} -> {sent}"));
     }
-    let steps = cli(&exchange.cluster, &format!("route test 2125550123 --trunk pbx --from {ACME}"));
+    let steps =
+        cli(&exchange.cluster, &format!("route test 2125550123 --trunk pbx --caller {ACME}"));
     assert!(steps.contains("0.0100 EUR"), "{steps}");
     let shown = cli(&exchange.cluster, "config show");
     write(&exchange.cluster, "older.toml", &shown.replace("country = 'US'", ""));
@@ -326,7 +327,7 @@ async fn a_slip_is_refused_or_needs_confirmation() {
 async fn prepaid_wins_over_the_credit_limit_of_a_profile() {
     let exchange = Exchange::open("", "").await;
     exchange.sell("49,0.01\n");
-    cli(&exchange.cluster, "profile add business tenant.credit_limit=500");
+    cli(&exchange.cluster, "profile add business credit_limit=500");
     cli(&exchange.cluster, "tenant set acme profile=business prepaid=true");
     assert_eq!(exchange.dial(ACME, "+4930123456", "").await, "402");
 }

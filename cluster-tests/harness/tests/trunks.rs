@@ -224,3 +224,8 @@ async fn a_backup_trunk_gets_calls_again_after_both_trunks_responded_with_503() 
     wait(cluster, &[1], "backup", "up", |is| is.state == TrunkState::Up).await;
     stage.cluster.pass().unwrap();
 }
+
+/// Returns the path that enables a trunk or, with POST, disables it even if emergency calls need it.
+pub(crate) fn disable_path(method: &str, trunk: &str) -> String {
+    format!("/v1/trunks/{trunk}/disable{}", if method == "POST" { "?yes=true" } else { "" })
+}

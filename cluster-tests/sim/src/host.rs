@@ -195,14 +195,21 @@ impl Host {
         Ok(())
     }
 
+    /// Returns what the host's monotonic clock shows at simulation time `now_ms`, even if its process is paused.
+    #[must_use]
+    pub fn monotonic(&self, now_ms: u64) -> Option<tokio::time::Instant> {
+        let run = self.run.as_ref()?;
+        let local = self.clocks.local_ms(now_ms).saturating_sub(run.booted_local_ms);
+        Some(run.base + Duration::from_millis(local))
+    }
+
     /// Runs the process until simulation time `now_ms`. Returns its result if it exited.
     pub fn step(&mut self, now_ms: u64) -> Option<Result<(), String>> {
         if self.paused {
             return None;
         }
+        let until = self.monotonic(now_ms)?;
         let run = self.run.as_mut()?;
-        let local = self.clocks.local_ms(now_ms).saturating_sub(run.booted_local_ms);
-        let until = run.base + Duration::from_millis(local);
         let entered = run.runtime.enter();
         let clock = os::follow(run.base, run.at_base);
         let passed = until.saturating_duration_since(tokio::time::Instant::now());

@@ -194,7 +194,9 @@ impl World {
         self.now_ms += 1;
         let now = self.now_ms;
         self.menus.set_time(now);
-        for arrived in self.net.advance(now * 1_000) {
+        let clock_of =
+            |id| Some(self.hosts.iter().find(|host| host.id == id)?.monotonic(now)?.into_std());
+        for arrived in self.net.advance(now * 1_000, clock_of) {
             let user_agents = std::iter::once(&mut self.caller).chain(&mut self.callees);
             for user_agent in user_agents.filter(|agent| agent.local == arrived.to) {
                 user_agent.receive(now, arrived.from, &arrived.bytes);

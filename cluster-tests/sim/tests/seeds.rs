@@ -28,6 +28,12 @@ fn wall_clock_steps_of_a_minute_lose_no_call() {
     }
 }
 
+#[test]
+#[ignore = "takes half a minute; run by make chaos"]
+fn a_bye_that_waits_for_a_paused_node_is_billed_to_its_arrival() {
+    passes(&["--seed", "41", "--work-ms", "15000"]);
+}
+
 fn play(scenario: &str) {
     passes(&["--scenario", scenario, "--nodes", "3", "--work-ms", "1000"]);
 }

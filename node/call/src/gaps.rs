@@ -117,7 +117,8 @@ impl Gaps {
         let observed = observed.map(|gap| gap.since..end_of(gap));
         let recorded = self.recorded.iter().filter(|outage| {
             outage.covers(hangup.slot, hangup.addresses.iter().copied(), hangup.answered_at)
-                && !was_over(outage.since.plus_ms(START_LEAD_MS), outage.until)
+                // On an idle cluster `since` is long past, and a slot answers no call before its outage ends.
+                && (outage.slots.is_some() || !was_over(outage.since.plus_ms(START_LEAD_MS), outage.until))
         });
         let mut all: Vec<Range<Millis>> =
             observed.chain(recorded.map(|outage| outage.since..outage.until)).collect();

@@ -61,11 +61,8 @@ impl RecentInvites {
             self.previous = std::mem::take(&mut self.current);
             self.rotate_at = now.plus_ms(TOMBSTONE_MS);
         }
-        // A request that is restarted with a new branch joins the call of the first attempt, but is
-        // a new attempt after a rejection.
-        let request = (invite.call_id(), invite.from().tag, invite.cseq().number);
-        let passed = self.hasher.hash_one(request);
-        let rejected = self.hasher.hash_one((request, invite.top_via().branch));
+        let passed = self.key_of(invite);
+        let rejected = self.hasher.hash_one((passed, invite.top_via().branch));
         if self.contains(rejected) {
             return InviteAction::Reject;
         }
@@ -75,12 +72,21 @@ impl RecentInvites {
             }
             return InviteAction::Pass;
         }
-        let may_be_admitted = now < self.incomplete_until || self.contains(passed);
-        if !may_be_admitted && self.insert(rejected) {
+        if !self.may_be_admitted(now, invite) && self.insert(rejected) {
             InviteAction::Reject
         } else {
             InviteAction::Drop
         }
+    }
+
+    pub(crate) fn may_be_admitted(&self, now: Millis, invite: &Message) -> bool {
+        now < self.incomplete_until || self.contains(self.key_of(invite))
+    }
+
+    /// A request that is restarted with a new branch joins the call of the first attempt, but is a new
+    /// attempt after a rejection.
+    fn key_of(&self, invite: &Message) -> u64 {
+        self.hasher.hash_one((invite.call_id(), invite.from().tag, invite.cseq().number))
     }
 
     fn contains(&self, key: u64) -> bool {

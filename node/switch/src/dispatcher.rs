@@ -381,15 +381,21 @@ impl Dispatcher {
         if !is_initial(message, &Method::Invite) && !is_initial(message, &Method::Cancel) {
             return false;
         }
-        let is_cut_off = || {
-            !self.lease.is_valid(self.protection.clock.monotonic()) && self.is_cut_off(table, flow)
-        };
-        self.isolated.claim(
-            self.egress.uptime(),
-            message,
-            &self.protection.routing.load(),
-            is_cut_off,
-        )
+        let now = self.egress.uptime();
+        self.isolated.claim(now, message, || {
+            if self.lease.is_valid(self.protection.clock.monotonic())
+                || !self.is_cut_off(table, flow)
+            {
+                return false;
+            }
+            // Another call would get 503 there, which one that may have been admitted must not.
+            let is_new = !self.invites.lock().may_be_admitted(now, message);
+            let routing = self.protection.routing.load();
+            let mut uris = message.request_uri().into_iter().chain([message.to().uri]);
+            uris.any(|uri| {
+                routing.is_emergency_number(uri) || (is_new && routing.may_become_emergency(uri))
+            })
+        })
     }
 
     /// Tracks a message for redelivery if this node has read it from a connection, or holds that

@@ -22,7 +22,7 @@ use holdline_model::{
     SlotRecord, TransferReason, limits,
 };
 use holdline_raft::{RaftHandle, offload};
-use holdline_routing::{Addresses, Routing};
+use holdline_routing::Addresses;
 use holdline_sip::message::{Message, Method, ReceivedRequest};
 use holdline_storage::{CdrSpool, StateError};
 use parking_lot::Mutex;
@@ -79,19 +79,14 @@ impl Entrance {
         &self,
         now: Millis,
         request: &Message,
-        routing: &Routing,
-        is_cut_off: impl FnOnce() -> bool,
+        is_admitted_here: impl FnOnce() -> bool,
     ) -> bool {
         let mut call_ids = self.call_ids.lock();
         let key = || fnv1a(request.call_id().as_bytes());
         if !call_ids.is_empty() && call_ids.get(&key()).is_some_and(|until| now < *until) {
             return true;
         }
-        let mut uris = request.request_uri().into_iter().chain([request.to().uri]);
-        if *request.method() != Method::Invite
-            || !is_cut_off()
-            || !uris.any(|uri| routing.may_become_emergency(uri))
-        {
+        if *request.method() != Method::Invite || !is_admitted_here() {
             return false;
         }
         call_ids.retain(|_, until| now < *until);

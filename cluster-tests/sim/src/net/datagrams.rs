@@ -3,6 +3,7 @@
 
 use std::io;
 use std::net::SocketAddr;
+use std::time::Instant;
 
 use bytes::Bytes;
 use holdline_model::hash::fnv1a;
@@ -37,14 +38,14 @@ pub(super) struct SimBinding {
 }
 
 impl SimInbox {
-    pub(super) fn deliver(self, local: SocketAddr, peer: SocketAddr, bytes: Bytes) {
+    pub(super) fn deliver(self, datagram: Datagram) {
         // A full queue drops datagrams, like a socket buffer.
         match self {
             Self::Sip(queue) => {
-                let _lost = queue.try_send(vec![Datagram::new(local, peer, bytes)]);
+                let _lost = queue.try_send(vec![datagram]);
             }
             Self::Gossip(queue) => {
-                let _lost = queue.try_send((peer, bytes));
+                let _lost = queue.try_send((datagram.peer, datagram.bytes));
             }
             Self::UserAgent => {}
         }
@@ -153,6 +154,7 @@ impl NetState {
         to: SocketAddr,
         bytes: Bytes,
         sip: bool,
+        clock_of: impl Fn(HostId) -> Option<Instant>,
     ) -> Option<Arrived> {
         let binding = self.bindings.get(&to).and_then(|all| all.last());
         let Some(SimBinding { host, inbox }) = binding else {
@@ -177,7 +179,9 @@ impl NetState {
         match inbox {
             SimInbox::UserAgent => Some(Arrived { from, to, bytes }),
             inbox @ (SimInbox::Sip(_) | SimInbox::Gossip(_)) => {
-                self.later.push(Later::Deliver(inbox, to, from, bytes));
+                let datagram =
+                    Datagram { arrived: clock_of(host), ..Datagram::new(to, from, bytes) };
+                self.later.push(Later::Deliver(inbox, datagram));
                 None
             }
         }

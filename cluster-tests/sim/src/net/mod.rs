@@ -15,8 +15,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::task::Waker;
+use std::time::Instant;
 
 use bytes::Bytes;
+use holdline_transport::Datagram;
 use parking_lot::{Mutex, MutexGuard};
 
 pub use datagrams::{SimInbox, Tap};
@@ -86,7 +88,7 @@ enum NetEvent {
 #[derive(Debug)]
 enum Later {
     Wake(Waker),
-    Deliver(SimInbox, SocketAddr, SocketAddr, Bytes),
+    Deliver(SimInbox, Datagram),
 }
 
 /// A datagram for a user agent, which is polled instead of running a task.
@@ -182,7 +184,12 @@ impl Net {
     }
 
     /// Advances time and delivers everything that is due. Returns the datagrams for user agents.
-    pub fn advance(&self, now_us: u64) -> Vec<Arrived> {
+    /// Like a kernel, it stamps a datagram with the time that `clock_of` gives for its host.
+    pub fn advance(
+        &self,
+        now_us: u64,
+        clock_of: impl Fn(HostId) -> Option<Instant>,
+    ) -> Vec<Arrived> {
         let mut state = self.lock();
         state.now_us = now_us;
         let mut arrived = Vec::new();
@@ -191,7 +198,8 @@ impl Net {
         {
             match entry.remove() {
                 NetEvent::Datagram { from_host, from, to, bytes, sip } => {
-                    arrived.extend(state.datagram_arrives(from_host, from, to, bytes, sip));
+                    arrived
+                        .extend(state.datagram_arrives(from_host, from, to, bytes, sip, &clock_of));
                 }
                 NetEvent::Stream(event) => state.stream_event(event),
             }
@@ -225,7 +233,7 @@ impl Net {
         for what in later {
             match what {
                 Later::Wake(waker) => waker.wake(),
-                Later::Deliver(inbox, local, peer, bytes) => inbox.deliver(local, peer, bytes),
+                Later::Deliver(inbox, datagram) => inbox.deliver(datagram),
             }
         }
     }
