@@ -209,7 +209,7 @@ async fn a_stream_sends_changes_and_ends_when_its_token_is_revoked() {
     };
     expect("page", "carrier-a").await;
     expect("same", "").await;
-    send(&console, TOKEN, "POST /v1/trunks/a/disable").await;
+    send(&console, TOKEN, "POST /v1/trunks/a/disable?yes=true").await;
     expect("page", "disabled").await;
     send(&console, TOKEN, "DELETE /v1/tokens/grafana?yes=true").await;
     expect("signed-out", "").await;

@@ -131,7 +131,10 @@ async fn a_setting_that_lifts_a_limit_or_drops_records_needs_confirmation() {
             [safe, harmful].map(|keys| document(&format!("{original}\n{table}\n{keys}")));
         let confirmation = format!("yes=true&version={}", cluster.config().0);
         accepted(&cluster, &with_query(&harmful, &confirmation)).await;
-        accepted(&cluster, &safe).await;
+        // A spend limit without a sell deck looks like a slip.
+        let confirmation =
+            format!("yes={}&version={}", effect.contains("of tenant"), cluster.config().0);
+        accepted(&cluster, &with_query(&safe, &confirmation)).await;
         let problem = run(&cluster, &harmful).await.problem();
         assert!(problem.needs_confirmation() && problem.detail.contains(effect), "{problem:?}");
     }

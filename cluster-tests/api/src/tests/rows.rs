@@ -289,8 +289,9 @@ async fn a_tenants_admin_takes_nothing_from_the_operator_or_from_other_tenants()
     let document = json!({"text": format!("{}\n{application}", cluster.config().1)});
     accepted(&cluster, &format!("PUT /v1/config {document}")).await;
     let webhook = json!({"url": "https://10.0.0.1/", "secret": SECRET, "token": "ours"});
-    let added = accepted(&cluster, &format!("PUT /v1/webhooks/crm@globex {webhook}")).await;
-    assert!(added["warnings"].to_string().contains("requests will fail"), "{added}");
+    let line = format!("PUT /v1/webhooks/crm@globex {webhook}");
+    assert_eq!(run(&cluster, &line).await.status, 422, "a row cannot reach that address");
+    accepted(&cluster, &line.replace("10.0.0.1", "crm.example.com")).await;
     accepted(&cluster, r#"PUT /v1/barrings/suspect@globex {"prefixes": ["+881"]}"#).await;
 
     let boss = cluster.grant("boss", Admin, Some("globex"));

@@ -145,11 +145,11 @@ fn the_first_call_of_an_idle_cluster_is_not_billed_for_a_restart() {
     let mut world = World::new();
     let (_, ok) = world.up();
     let (since, until) = (Millis(START.0 - 60_000), START.plus_ms(800));
-    let slots = Some(vec![world.call().call.slot]);
+    let slots = Some(vec![world.record().call.slot]);
     let outage = holdline_model::Outage { since, until, slots, addresses: Vec::new() };
     world.pass(800);
     world.input(Input::Outages([outage].into()));
     world.pass(700);
     world.receive(caller(), request_from_caller("BYE", 2, &ok, ""));
-    assert_eq!((world.cdr().duration_ms, world.cdr().details.is_end_estimated), (0, true));
+    assert_eq!((world.cdr().duration_ms, world.cdr().details.is_end_estimated), (1, true));
 }

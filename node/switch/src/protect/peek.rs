@@ -164,7 +164,7 @@ mod tests {
             ("CANCEL", "sip:112@b", true),
             ("INVITE", "urn:service:sos", true),
             ("INVITE", "sip:113@b", true),
-            ("INVITE", "sip:555@b", false),
+            ("INVITE", "sip:444@b", false),
             ("REGISTER", "sip:112@b", false),
         ] {
             assert_eq!(

@@ -197,6 +197,7 @@ fn by_default_only_the_log_and_the_calls_are_encrypted() {
     let writer = sdes_engine(&inner, 1, 1);
     let restarted = sdes_engine(&inner, 1, 2);
     fill(&writer);
+    put_one(&writer, Table::Calls, b"a call");
     for table in Table::ALL {
         let is_plain = all(&inner, table) == all(&restarted, table);
         assert_eq!(is_plain, !matches!(table, Table::Log | Table::Calls), "{table:?}");
