@@ -375,7 +375,7 @@ async fn initial_secrets_are_encrypted_and_survive_key_rotation_and_restore() {
     cluster.node(1).unwrap().terminate(Duration::from_secs(30)).await.unwrap();
     let data = cluster.dir().join("node-1");
     let lost = cluster.dir().join("lost");
-    assert!(holds(&data, "its-user") && !holds(&data, PASSWORD) && !holds(&data, token));
+    assert!(holds(&data, "encrypted:") && !holds(&data, PASSWORD) && !holds(&data, token));
     std::fs::rename(&data, lost).unwrap();
     let file = std::fs::read_to_string(&cluster.node(1).unwrap().config).unwrap();
     write(&cluster, "node-1.toml", &file.replace(&"5e".repeat(32), &"6f".repeat(32)));

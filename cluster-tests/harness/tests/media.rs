@@ -204,7 +204,9 @@ async fn transfer(rig: &Rig) {
 async fn bad_input_is_contained() {
     let more_per_node = "[media]\nports = \"20000-20063\"\n".into();
     let options = ClusterOptions { more_per_node, ..one_node() };
-    let trunks = [RELAY, "", "", &format!("{RELAY}\ntenant = 'caller'")];
+    let [second, third] =
+        ["caller", "callee"].map(|tenant| format!("{RELAY}\ntenant = '{tenant}'"));
+    let trunks = [RELAY, "", "", &second, &third];
     let rig = Rig::start(&options, &trunks, "[alarms]\nraise_after_ms = 200\n").await;
     a_third_party_neither_redirects_nor_injects(&rig).await;
     sdp_cannot_aim_the_relay_at_loopback(&rig).await;
@@ -258,10 +260,10 @@ async fn unparsable_sdp_passes_only_without_the_relay(rig: &Rig) {
 
 async fn ports_run_out_and_are_reused(rig: &Rig) {
     // Each call takes four of the 64 ports, and an eighth of them is the reserve.
-    // One tenant gets two thirds of them.
+    // A tenant gets two thirds of what the others leave.
     for _ in 0..2 {
         let mut active = Vec::new();
-        for (phone, capacity) in [(0, 11), (3, 14)] {
+        for (phone, capacity) in [(0, 9), (3, 12), (4, 14)] {
             while active.len() < capacity {
                 active.push(rig.call(phone, 1, [muted(), muted()]).await);
             }
