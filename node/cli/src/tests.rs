@@ -556,7 +556,9 @@ fn trunks_are_listed_shown_disabled_and_enabled() {
     let enabled = shown(&cluster, &["trunk", "enable", "a"]);
     assert_eq!(enabled, "trunk a enabled\n");
     // All calls are one customer's, so it takes ten times the threshold.
-    (0..10).for_each(|count| cluster.call(&format!("49692{count}"), 503));
+    for count in 0..10 {
+        cluster.call(&format!("49692{count}"), 503);
+    }
     wait_until("the circuit breaker is open", || {
         let text = shown(&cluster, &["trunk", "show", "a"]);
         text.contains("\ndown until  20")
