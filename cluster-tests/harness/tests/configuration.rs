@@ -351,7 +351,7 @@ async fn domains_timers_protection_and_limits_change_without_a_restart() {
 }
 
 /// Returns whether a file, or any file under a directory, contains `words`.
-fn holds(path: &Path, words: &str) -> bool {
+pub(crate) fn holds(path: &Path, words: &str) -> bool {
     match std::fs::read_dir(path) {
         Ok(mut files) => files.any(|file| holds(&file.unwrap().path(), words)),
         Err(_) => String::from_utf8_lossy(&std::fs::read(path).unwrap()).contains(words),

@@ -91,7 +91,10 @@ async fn the_doctor_finds_what_would_keep_a_node_from_restarting_or_rejoining() 
     reports(&file, "(reported by node 1, 2)\n  the configured cluster key is not").await;
     let only_node_1 = "(reported by node 1)\n  the configured cluster key is not";
     let printed = reports(&with_key_file(&key), only_node_1).await;
-    assert!(!printed.contains("node_file (reported by node 2)"), "{printed}");
+    assert!(
+        printed.contains("(reported by node 2)\n  the old cluster key still opens"),
+        "{printed}"
+    );
     cluster.pass().unwrap();
 }
 

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use tokio::net::UdpSocket;
 use tokio::time::timeout;
 
-use crate::configuration::{assert_needs_confirmation, assert_rejected, cli, write};
+use crate::configuration::{assert_needs_confirmation, assert_rejected, cli, holds, write};
 use crate::encryption::with;
 use crate::tenants::call;
 use crate::until;
@@ -488,5 +488,114 @@ async fn each_country_has_its_own_prefixes() {
     ] {
         cli(&exchange.cluster, &format!("tenant set acme country={country}"));
         assert_eq!(exchange.dial(ACME, dialed, "").await, format!("{ACME} -> {sent}"), "{country}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_cdr_of_a_call_without_a_quorum_is_committed_once_wherever_its_node_crashes() {
+    let pops = ["fra", "ams", "lon"].map(str::to_owned).into();
+    let mut stage =
+        Stage::open(&ClusterOptions { pops, ..ClusterOptions::default() }, 1).await.unwrap();
+    let numbers = ["911", "912", "913"].map(str::to_owned);
+    // The node is killed while the CDR is spooled, as the quorum returns, and once it has.
+    for (number, delay_ms) in numbers.iter().zip([None, Some(700), Some(2_000)]) {
+        cli(
+            &stage.cluster,
+            &format!("route add sos{number} prefix={number} trunks=callee emergency=true"),
+        );
+        [2, 3].into_iter().for_each(|id| stage.cluster.kill(id).unwrap());
+        let admin = stage.cluster.admin(1);
+        until("the node is cut off", async || !admin.ready().await).await;
+        assert_eq!(call(&mut stage, 1, Some(number)).await, 200);
+        stage.hang_up(std::slice::from_ref(number)).await.unwrap();
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        if let Some(delay_ms) = delay_ms {
+            stage.cluster.restart(2).unwrap();
+            tokio::time::sleep(Duration::from_millis(delay_ms)).await;
+        }
+        stage.cluster.running().into_iter().for_each(|id| stage.cluster.kill(id).unwrap());
+        stage.cluster.start_all().await.unwrap();
+    }
+    assert_eq!(stage.cdrs_of(&numbers).await.unwrap().len(), 3);
+    let listed = cli(&stage.cluster, "cdr list --limit 100");
+    assert!(
+        numbers.iter().all(|number| listed.matches(&format!(" {number} ")).count() == 1),
+        "{listed}"
+    );
+    stage.cluster.pass().unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_restore_revives_no_revoked_token_and_no_erased_number() {
+    let mut exchange = Exchange::open("", "").await;
+    let number = "+4930123456";
+    exchange.dial(ACME, number, "").await;
+    until("the CDR", async || cli(&exchange.cluster, "cdr list -o json").contains(number)).await;
+    let [kept, revoked] =
+        ["kept", "revoked"].map(|name| exchange.token(&format!("{name} --role admin")));
+    let cluster = &mut exchange.cluster;
+    cli(cluster, "tenant auth-token acme");
+    write(cluster, "backup.key", &"07".repeat(32));
+    cli(cluster, "snapshot save c.backup --key-file backup.key");
+    cli(cluster, "token revoke revoked");
+    cli(cluster, "tenant auth-token acme --rotate");
+    let rotated = cli(cluster, "tenant auth-token acme");
+    cli(cluster, &format!("privacy erase {number}"));
+    let (data, old) = (cluster.dir().join("node-1"), cluster.dir().join("node-1.old"));
+    let restore = "snapshot restore c.backup --key-file backup.key --config node-1.toml";
+    let status = async |cluster: &Cluster, secret: &str| {
+        cluster.admin(1).with_token(secret).request("GET", "/v1/tokens").await.unwrap().status
+    };
+
+    cluster.kill(1).unwrap();
+    std::fs::rename(&data, &old).unwrap();
+    cli(cluster, restore);
+    cluster.start_all().await.unwrap();
+    assert_eq!((status(cluster, &kept).await, status(cluster, &revoked).await), (200, 401));
+    assert_eq!(cli(cluster, "tenant auth-token acme"), rotated);
+    cli(cluster, "snapshot load-cdrs c.backup --key-file backup.key");
+    let cdrs = cli(cluster, "cdr list -o json");
+    assert!(cdrs.contains(ACME) && !cdrs.contains(number), "{cdrs}");
+
+    // Without the old store, any token may have been revoked.
+    cluster.kill(1).unwrap();
+    [data, old].iter().for_each(|path| std::fs::remove_dir_all(path).unwrap());
+    let printed = cli(cluster, restore);
+    assert!(printed.contains("2 API tokens expired"), "{printed}");
+    cluster.start_all().await.unwrap();
+    assert_eq!((status(cluster, &kept).await, status(cluster, &revoked).await), (401, 401));
+    cli(cluster, "token renew kept");
+    assert_eq!(status(cluster, &kept).await, 200);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn after_a_rotation_the_old_cluster_key_opens_no_stored_secret() {
+    let mut exchange = Exchange::open("", "").await;
+    let cluster = &mut exchange.cluster;
+    cli(cluster, "trunk set carrier credentials.username=ursula credentials.password=sesame");
+    let account = cli(cluster, "tenant auth-token acme");
+    write(cluster, "backup.key", &"07".repeat(32));
+    let data = cluster.dir().join("node-1");
+    let path = cluster.node(1).unwrap().config.clone();
+    let file = std::fs::read_to_string(&path).unwrap();
+    let mut old_file = file.clone();
+    for round in 0..2 {
+        cli(cluster, "key rotate --cluster");
+        let key = std::fs::read_to_string(data.join("cluster.key")).unwrap();
+        let new_file = file.replace(&"5e".repeat(32), key.trim());
+        std::fs::write(&path, &new_file).unwrap();
+        cluster.kill(1).unwrap();
+        cluster.start_all().await.unwrap();
+        assert_eq!(cli(cluster, "tenant auth-token acme"), account);
+        assert!(cli(cluster, "config show").contains("ursula"));
+        cluster.node(1).unwrap().terminate(Duration::from_secs(30)).await.unwrap();
+        for secret in ["encrypted:", "ursula", &"5e".repeat(32)] {
+            assert!(!holds(&data, secret), "the data directory has {secret}");
+        }
+        write(cluster, "old.toml", &std::mem::replace(&mut old_file, new_file));
+        let save = format!("snapshot save {round}.backup --offline --key-file backup.key --config");
+        assert_rejected(cluster, &format!("{save} old.toml"), "another cluster key");
+        cli(cluster, &format!("{save} node-1.toml"));
+        cluster.start_all().await.unwrap();
     }
 }

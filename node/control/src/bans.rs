@@ -21,12 +21,17 @@ pub(crate) async fn run(replica: Replica, protection: Arc<Protection>) {
             continue;
         }
         let bans = protection.bans.load_full();
-        for ban in bans.all().filter(|ban| ban.reason == BanReason::Operator) {
-            let Ok(stored) = replica.singleton::<ManualBans>().await else { break };
-            let ban = ban_sync::stored(ban);
-            let mut changed = stored.clone();
-            changed.put(ban);
-            let is_missing = !stored.bans.contains(&ban) && changed.bans.contains(&ban);
+        let mut manual = bans.all().filter(|ban| ban.reason == BanReason::Operator).peekable();
+        if manual.peek().is_none() {
+            continue;
+        }
+        let Ok(mut stored) = replica.singleton::<ManualBans>().await else { continue };
+        for ban in manual.map(ban_sync::stored).collect::<Vec<_>>() {
+            if stored.bans.contains(&ban) {
+                continue;
+            }
+            stored.put(ban);
+            let is_missing = stored.bans.contains(&ban);
             if is_missing && replica.committed(&Command::Ban(Box::new(ban))).await.is_err() {
                 break;
             }

@@ -1,4 +1,4 @@
-//! Secrets derived from the cluster key. All but the gossip key survive a key rotation.
+//! Secrets derived from the cluster key. All but those of gossip and the store survive a key rotation.
 
 use holdline_config::ClusterKey;
 use holdline_model::media::{MediaSecret, Secret};
@@ -23,9 +23,9 @@ pub(crate) fn media_secret(key: &ClusterKey) -> MediaSecret {
     Secret(derive_secret(key.bytes(), "holdline media secret v1"))
 }
 
-/// Returns the key that protects the peers' SDES keys on a node without storage encryption.
-pub(crate) fn sdes_storage_key(key: &ClusterKey) -> EncryptionKey {
-    EncryptionKey::new(derive_secret(key.bytes(), "holdline stored sdes keys v1"))
+/// Returns the key of a store without `[storage.encryption]`.
+pub(crate) fn store_key(key: &ClusterKey) -> EncryptionKey {
+    EncryptionKey::new(derive_secret(key.link(), "holdline stored sdes keys v1"))
 }
 
 /// Returns the key that signs digest nonces.
@@ -45,7 +45,7 @@ mod tests {
         let mut golden = holdline_golden::Golden::new("secrets");
         golden.bytes("gossip-key", gossip_key(&key).as_bytes());
         golden.bytes("media-secret", &media_secret(&key).0);
-        golden.bytes("sdes-key", &sdes_storage_key(&key).derive(b""));
+        golden.bytes("sdes-key", &store_key(&ClusterKey::first(*key.bytes())).derive(b""));
 
         let cipher = SecretCipher::new(&key);
         let document = "[[trunk]]\nname = 'a'\ncredentials.password = 'secret'\n";

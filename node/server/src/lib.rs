@@ -8,6 +8,7 @@
 
 mod admin;
 mod contact_host;
+mod default_keys;
 mod enroll;
 mod error;
 mod found;

@@ -13,16 +13,16 @@ use holdline_config::Config;
 use holdline_control::{reencrypt, scrub};
 use holdline_model::GroupId;
 use holdline_raft::Storage;
-use holdline_storage::encryption::{EncryptionKey, Keyring};
+use holdline_storage::encryption::Keyring;
 use holdline_storage::engine::{OnCorruption, OverlayEngine};
 use holdline_storage::{
     DataDir, DataDirError, EncryptedEngine, Engine, EngineError, LogError, LogOptions, LogStore,
-    NumberFile, RocksEngine, SnapshotStore, Space, StateStore, SyncMark, mark_corrupt,
+    RocksEngine, SnapshotStore, Space, StateStore, SyncMark, mark_corrupt,
 };
-use tracing::{error, warn};
+use tracing::{error, info, warn};
 
 use crate::NodeError;
-use crate::keys::sdes_storage_key;
+use crate::default_keys::DefaultKeys;
 
 /// Opens or creates the store in the data directory.
 pub(crate) fn open(config: &Config, group: GroupId) -> Result<(DataDir, Storage), NodeError> {
@@ -72,7 +72,7 @@ fn open_without_recovery(
 pub type OpenedEngine = (Arc<dyn Engine>, Arc<Keyring>);
 
 /// Opens or creates the database in a data directory. All of it is encrypted if storage keys are
-/// configured, and otherwise only the values that contain SDES keys.
+/// configured, and otherwise only the values that contain secrets.
 pub fn open_engine(directory: &Path, config: &Config) -> Result<OpenedEngine, NodeError> {
     let db = directory.join("db");
     let mut random = [0; 72];
@@ -80,10 +80,13 @@ pub fn open_engine(directory: &Path, config: &Config) -> Result<OpenedEngine, No
     getrandom::fill(&mut random)?;
     getrandom::fill(&mut nonce)?;
     let keys = Keyring::open(directory, &config.storage.keys, !db.exists(), random)?;
-    let keys = Arc::new(match keys {
-        Some(keys) => keys,
-        None => Keyring::for_calls(default_key(directory, config)?, nonce),
-    });
+    let (keys, default) = match keys {
+        Some(keys) => (Arc::new(keys), None),
+        None => {
+            let default = DefaultKeys::of(directory, config.cluster.key)?;
+            (Arc::new(default.keyring(nonce)), Some(default))
+        }
+    };
     let rocks = RocksEngine::open(&db, &config.storage.rocksdb).map_err(DataDirError::from)?;
     let (space, least) = (Space::of(directory), config.storage.watermarks.release_bytes());
     let rocks = rocks.on_corruption(corruption_handler(directory)).before_write(move |bytes| {
@@ -94,7 +97,17 @@ pub fn open_engine(directory: &Path, config: &Config) -> Result<OpenedEngine, No
     });
     let encrypted = EncryptedEngine::new(Arc::new(rocks), Arc::clone(&keys));
     let encrypted = Arc::new(encrypted.on_corruption(corruption_handler(directory)));
-    if keys.len() > 1 {
+    if let Some(default) = default {
+        if default.needs_reencryption() {
+            SnapshotStore::reencrypt(&directory.join("snapshots"), &keys)?;
+            let values = encrypted.reencrypt_all().map_err(DataDirError::from)?;
+            info!(
+                event = "storage.reencrypted",
+                values, "the old cluster key no longer opens the store"
+            );
+        }
+        default.record()?;
+    } else if keys.len() > 1 {
         SnapshotStore::reencrypt(&directory.join("snapshots"), &keys)?;
         reencrypt::start(&encrypted);
     }
@@ -114,43 +127,11 @@ pub fn open_engine_read_only(config: &Config) -> Result<Arc<dyn Engine>, NodeErr
     getrandom::fill(&mut nonce)?;
     let keys = match Keyring::open_read_only(directory, &config.storage.keys, random)? {
         Some(keys) => keys,
-        None => {
-            let key = sdes_storage_key(&config.cluster.key);
-            let stored = NumberFile::new(directory, KEY_ID).read();
-            let stored =
-                stored.map_err(|cause| DataDirError::Io { path: directory.clone(), cause })?;
-            if stored.is_some_and(|id| id != u64::from(u32::from_be_bytes(key.id().0))) {
-                return Err(NodeError::ClusterKey { path: directory.clone() });
-            }
-            Keyring::for_calls(key, nonce)
-        }
+        None => DefaultKeys::of(directory, config.cluster.key)?.keyring(nonce),
     };
     let rocks = RocksEngine::open_read_only(&directory.join("db"), &config.storage.rocksdb);
     let overlay = OverlayEngine::new(Arc::new(rocks.map_err(DataDirError::from)?));
     Ok(Arc::new(EncryptedEngine::new(Arc::new(overlay), Arc::new(keys))))
-}
-
-/// The file with the ID of the [`default_key`].
-const KEY_ID: &str = "KEY_ID";
-
-/// Returns the key of a directory without storage encryption, which derives from the cluster key.
-///
-/// With a wrong cluster key, a node would write data that the right one cannot decrypt. The key may
-/// therefore change only until the node has entered a cluster or was restored.
-fn default_key(directory: &Path, config: &Config) -> Result<EncryptionKey, NodeError> {
-    let key = sdes_storage_key(&config.cluster.key);
-    let file = NumberFile::new(directory, KEY_ID);
-    let id = u32::from_be_bytes(key.id().0).into();
-    let io = |cause| DataDirError::Io { path: directory.to_owned(), cause };
-    let has_data = directory.join("CLUSTER_ID").exists()
-        || fs::read_dir(directory.join("snapshots"))
-            .is_ok_and(|mut entries| entries.next().is_some());
-    match file.read().map_err(io)? {
-        Some(stored) if stored == id => {}
-        Some(_) if has_data => return Err(NodeError::ClusterKey { path: directory.to_owned() }),
-        Some(_) | None => file.write(id).map_err(io)?,
-    }
-    Ok(key)
 }
 
 /// Describes the corruption, if that is why the store failed to open.

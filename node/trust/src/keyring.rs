@@ -11,8 +11,12 @@ use tokio::sync::watch;
 
 use super::{ClusterKeys, NodeTls, derived_ca};
 
-/// The keyring's file in the data directory. It exists only after the first rotation.
+/// The keyring's file in the data directory. It exists from a rotation until the node is started with the
+/// new key in its configuration.
 pub(crate) const KEY_FILE: &str = "cluster.key";
+
+/// The key that the node was configured with until then, and that its store is still encrypted with.
+const PREVIOUS_FILE: &str = "cluster.key.old";
 
 /// This node's cluster keys. Clones share them.
 #[derive(Clone)]
@@ -27,6 +31,7 @@ pub struct ClusterKeyringError(String);
 
 struct KeyringShared {
     path: PathBuf,
+    configured: ClusterKey,
     ring: watch::Sender<ClusterKeys>,
     /// Called in order for each change, before it is published.
     listeners: Mutex<Vec<RingListener>>,
@@ -50,25 +55,31 @@ impl ClusterKeyring {
             None
         };
         let ring = ClusterKeys::resume(configured, stored);
-        if *ring.active() != configured && !ring.is_rotating() {
+        let is_current = ring == ClusterKeys::new(configured);
+        let kept = if is_current { forget(directory) } else { keep_previous(&path, configured) };
+        kept.map_err(|error| ClusterKeyringError(format!("{}: {error}", directory.display())))?;
+        if !is_current && !ring.is_rotating() {
             tracing::warn!(
                 event = "key.outdated",
                 "the cluster key was rotated, but cluster.key_file still has the old key: \
-                 replace that file with a copy of {}, or this node cannot rejoin if it loses \
-                 its data directory",
+                 replace that file with a copy of {}, and restart the node",
                 path.display()
             );
         }
         export_count(&ring);
-        let shared =
-            KeyringShared { path, ring: watch::Sender::new(ring), listeners: Mutex::default() };
+        let ring = watch::Sender::new(ring);
+        let shared = KeyringShared { path, configured, ring, listeners: Mutex::default() };
         Ok(Self { shared: Arc::new(shared) })
     }
 
-    /// Returns whether a data directory contains the cluster key, as it does after a rotation.
-    #[must_use]
-    pub fn is_stored_in(directory: &Path) -> bool {
-        directory.join(KEY_FILE).exists()
+    /// Returns the key with which the node ran during the last rotation, until it has been started with a newer one.
+    ///
+    /// # Errors
+    /// Fails if the key's file cannot be read.
+    pub fn previous(directory: &Path) -> Result<Option<ClusterKey>, ClusterKeyringError> {
+        let path = directory.join(PREVIOUS_FILE);
+        let read = || ClusterKey::read(&read_secret(&path)?).map_err(|error| error.to_string());
+        path.exists().then(read).transpose().map_err(ClusterKeyringError)
     }
 
     pub fn ring(&self) -> ClusterKeys {
@@ -98,6 +109,7 @@ impl ClusterKeyring {
         if ring == *self.shared.ring.borrow() {
             return Ok(());
         }
+        keep_previous(&self.shared.path, self.shared.configured)?;
         files::replace(&self.shared.path, &ring.to_text(), 0o600)?;
         listeners.iter().for_each(|listener| listener(&ring));
         export_count(&ring);
@@ -105,6 +117,16 @@ impl ClusterKeyring {
         self.shared.ring.send_replace(ring);
         Ok(())
     }
+}
+
+fn keep_previous(keyring: &Path, key: ClusterKey) -> io::Result<()> {
+    files::replace(&keyring.with_file_name(PREVIOUS_FILE), &key.to_text(), 0o600)
+}
+
+/// Removes all keys from a data directory.
+fn forget(directory: &Path) -> io::Result<()> {
+    let paths = [PREVIOUS_FILE, KEY_FILE].map(|name| directory.join(name));
+    paths.iter().filter(|path| path.exists()).try_for_each(std::fs::remove_file)
 }
 
 fn export_count(ring: &ClusterKeys) {

@@ -78,6 +78,7 @@ mod time;
 mod tolerance;
 mod types;
 mod wire;
+mod withdrawals;
 
 #[cfg(test)]
 mod tests;

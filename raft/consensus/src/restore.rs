@@ -18,6 +18,7 @@
 //!
 //! Invariants:
 //! - No call is billed beyond the time of the backup.
+//! - No token that was revoked after the backup is valid.
 //! - The retention purges nothing until an administrator resumes it.
 //! - New CDR IDs are higher than those in the backup, and than those of every earlier restore
 //!   (of the same backup, if its indexes are ahead of the time).
@@ -36,13 +37,15 @@ use holdline_model::{
     Millis, NodeId, NodeRole, OwnerSpan, Phase, Reply, SlotRecord, State as _, TransferReason,
     limits,
 };
-use holdline_storage::{Engine, LogOptions, LogStore, SnapshotStore, StateBatch, StateStore};
+use holdline_storage::{
+    Engine, LogOptions, LogStore, SnapshotStore, StateBatch, StateReader, StateStore,
+};
 use openraft::Membership;
 
-use crate::RaftHandle;
 use crate::store::mark::{from_bytes, to_bytes};
 use crate::types::{LogId, Member, StoredMembership, Vote};
 use crate::wire::CLOCK_LIMIT;
+use crate::{RaftHandle, withdrawals};
 
 /// The input of a restore.
 #[derive(Debug)]
@@ -74,6 +77,8 @@ pub struct Restore<'a> {
     pub trust_clock: bool,
     /// The CDRs that the cluster retained at the time of the backup.
     pub cdrs: CdrRange,
+    /// The last state of the cluster that was backed up, if that is known.
+    pub later: Option<StateReader>,
 }
 
 /// The result of a restore.
@@ -86,6 +91,8 @@ pub struct Restored {
     /// The number of slots that were reassigned because their owner or preferred owner is not a
     /// member.
     pub slots_reassigned: u64,
+    /// The number of API tokens that have expired, because they may have been revoked.
+    pub tokens_suspended: u64,
 }
 
 /// The reason why a restore failed.
@@ -106,6 +113,8 @@ pub enum RestoreError {
          unique: set the clock (NTP), or pass --trust-clock if the backup's date is the wrong one"
     )]
     FutureBackup,
+    #[error("cannot withdraw a token or an erased record of the backup: {0:?}")]
+    Withdrawal(holdline_model::Rejection),
     #[error("cannot end call {call} from the backup: {reply:?}")]
     Call { call: holdline_model::CallId, reply: Reply },
 }
@@ -148,6 +157,23 @@ impl Restore<'_> {
         commit(batch, &applied)?;
         store.reader().await_cdrs().map_err(storage)?;
         let (mut index, calls_ended) = self.end_calls(&store, &first)?;
+        let withdrawals = match &self.later {
+            Some(later) => withdrawals::repetitions(&store.reader(), later, self.cdrs.to),
+            None => withdrawals::suspensions(&store.reader(), self.at.now.min(self.at.utc())),
+        };
+        let withdrawals = withdrawals.map_err(storage)?;
+        let tokens_suspended = if self.later.is_some() { 0 } else { withdrawals.len() as u64 };
+        for command in withdrawals {
+            index += 1;
+            let mut batch = store.batch();
+            let command = Command::Access(Box::new(command));
+            let position = LogPosition { index, position: 0 };
+            let reply = apply(&mut batch, position, &command, &mut Vec::new()).map_err(storage)?;
+            if let Reply::Rejected(rejection) = reply {
+                return Err(RestoreError::Withdrawal(rejection));
+            }
+            commit(batch, &LogId::new(applied.leader_id, index))?;
+        }
         index += 1;
         let last = LogId::new(applied.leader_id, index);
         let voters = self.members.keys().copied().collect();
@@ -158,7 +184,7 @@ impl Restore<'_> {
         commit(batch, &last)?;
         store.flush().map_err(storage)?;
         self.begin_log(&last)?;
-        Ok(Restored { index, calls_ended, slots_reassigned })
+        Ok(Restored { index, calls_ended, slots_reassigned, tokens_suspended })
     }
 
     /// Sets the new cluster ID, and clears anything that the old cluster recorded against the new

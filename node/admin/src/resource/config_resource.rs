@@ -286,7 +286,8 @@ fn check_self_service(tenant: &Name, change: &ResourceChange) -> Result<(), Prob
 fn check_urls(active: &ActiveConfig, change: &ResourceChange) -> Result<(), Problem> {
     let is_forbidden = |key: &&str| {
         let url = change.assignments().and_then(|keys| keys.get(*key)?.as_ref()?.as_str());
-        url.is_some_and(|url| !url.ends_with(UNCHANGED) && !is_allowed_url(active, url))
+        let is_kept = |url: &str| url.splitn(4, '/').nth(3) == Some(UNCHANGED);
+        url.is_some_and(|url| !is_kept(url) && !is_allowed_url(active, url))
     };
     URL_KEYS.into_iter().find(is_forbidden).map_or(Ok(()), |key| {
         let detail = format!("invalid {key}: {ADDRESS_POLICY}");

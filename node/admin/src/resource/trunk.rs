@@ -86,9 +86,7 @@ impl TrunkApi<Context> for TrunkStates {
     ) -> Result<Reply<TrunkChangedView>, Problem> {
         if !query.yes && query.direction != TrunkDirection::Inbound {
             let disabled = self.replica.state.disabled_trunks();
-            let is_disabled = |trunk: &Name| {
-                disabled.get(trunk).is_some_and(|entry| entry.direction != TrunkDirection::Inbound)
-            };
+            let is_disabled = |trunk: &Name| disabled.since(trunk).is_some();
             let numbers =
                 self.tenants.active().await.routing.emergencies_only_on(&name, &is_disabled);
             if !numbers.is_empty() {

@@ -837,3 +837,34 @@ fn a_party_keeps_its_codec_if_it_is_transferred_to_one_that_lacks_it() {
     assert_eq!(formats, [0, 9]);
     assert!(plan.legs.iter().all(|leg| leg.transcodes_to.is_some()));
 }
+
+#[test]
+fn a_party_that_has_left_cannot_divert_a_roaming_stream() {
+    use holdline_model::media::Latching;
+    let mut world = World::new();
+    world.engine.set_routing(routing_with(|trunks| {
+        for trunk in trunks {
+            let policy = Arc::make_mut(&mut trunk.policy.media);
+            (policy.mode, policy.latching) = (MediaMode::Relay, Latching::Roaming);
+        }
+    }));
+    world.engine.set_media(relay());
+    let latching = |world: &World| {
+        let session =
+            holdline_sdp::session(world.record(), Default::default(), &Default::default());
+        Vec::from_iter(session.unwrap().endpoints.iter().map(|endpoint| endpoint.latching))
+    };
+    world.receive(caller(), invite_to("1", "+1555", &sdp("alice", 3000)));
+    let bob = world.expect_sent("INVITE > target0");
+    world.respond(&bob, 200, &sdp("bob", 4000));
+    let ok = world.expect_sent("200 INVITE > caller").message();
+    world.receive(caller(), request_from_caller("ACK", 1, &ok, ""));
+    world.sent();
+    assert_eq!(latching(&world), [Latching::Roaming; 2]);
+
+    let carol = start(&mut world, &ok);
+    world.respond(&carol, 200, &sdp("carol", 5000));
+    let [offer] = world.expect(["INVITE > target0"]);
+    world.respond(&offer, 200, &sdp("bob", 4000));
+    assert!(!latching(&world).contains(&Latching::Roaming));
+}

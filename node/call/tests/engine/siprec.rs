@@ -335,3 +335,18 @@ fn the_recorder_gets_the_same_messages_wherever_the_owner_dies() {
         }
     }
 }
+
+#[test]
+fn an_encrypted_call_is_not_recorded_as_plain_rtp() {
+    let mut world = World::new();
+    configure(&mut world.engine, RecordingMode::On);
+    let key =
+        "a=crypto:1 AES_CM_128_HMAC_SHA1_80 inline:WVNfX19zZW1jdGwgKCkgewkyMjA7fQp9CnVubGVz\r\n";
+    let offer = sdp("192.0.2.10").replace("RTP/AVP", "RTP/SAVP") + key;
+    world.receive(caller(), invite_to("1", "+1555", &offer));
+    let invite = world.expect_sent("INVITE > target0");
+    world.respond(&invite, 200, &sdp("198.51.100.1"));
+    let sent = world.sent();
+    let text = body(sent.iter().find(|sent| sent.to == recorder()).unwrap());
+    assert!(text.matches("RTP/SAVP").count() == 2 && !text.contains("RTP/AVP"), "{text}");
+}

@@ -66,7 +66,7 @@ fn rotate_cluster_key(client: &Client, output: &mut Console) -> Result<(), CliEr
                 "cluster key rotated to {active}; the old key is no longer accepted"
             ))?;
             output.line(
-                "On every node, copy cluster.key from the data directory to the path in cluster.key_file.",
+                "On every node, copy cluster.key from the data directory to the path in cluster.key_file, and restart the node. That re-encrypts its secrets.",
             )?;
             return Ok(());
         }

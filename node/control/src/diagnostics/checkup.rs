@@ -1,4 +1,4 @@
-//! The checks of `holdline doctor` for one host: ports, MTU, virtual IPs, stored keys and the node
+//! The checks of `holdline doctor` for one host: ports, MTU, virtual IPs and the node
 //! file. Whatever raises an alarm, such as the clock or DNS, reaches the doctor through the health
 //! verdict instead.
 //!
@@ -15,7 +15,6 @@ use futures::future::{join, join_all, join3, ready};
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use holdline_api::{FindingView, TrunkView};
 use holdline_config::{Config, ConfigError, ConfigSource, VirtualIpConfig};
-use holdline_model::media::{MediaPolicy, SrtpKeying, SrtpMode};
 use holdline_model::{Listener, NodeAddress, NodeRecord, Transport};
 use holdline_replica::Replica;
 use holdline_routing::TrunkRole;
@@ -64,7 +63,7 @@ impl HostChecks {
     }
 
     async fn check(&self) -> Checkup {
-        let Config { node, cluster, sip, storage, .. } = &*self.node_file;
+        let Config { cluster, sip, .. } = &*self.node_file;
         // A witness need not be connected to the SIP network.
         let takes_calls = !sip.addresses.is_empty();
         let listeners = if takes_calls { self.listeners.status() } else { Vec::new() };
@@ -72,9 +71,6 @@ impl HostChecks {
             join(join_all(listeners.iter().map(port)), self.next_start()).await;
         findings.extend(ports.into_iter().flatten());
         let routing = Arc::clone(&self.config.borrow().routing);
-        let is_protected =
-            !storage.keys.is_empty() || !ClusterKeyring::is_stored_in(&node.data_dir);
-        findings.extend(stored_keys(routing.media_policies(), is_protected));
         if takes_calls {
             findings.extend(virtual_ips(
                 &sip.virtual_ip,
@@ -140,7 +136,12 @@ impl HostChecks {
             found.push(finding(
                 "the configured cluster key is not the current one, so the node cannot rejoin if \
                  it loses its data",
-                "copy cluster.key from the data directory to the path in cluster.key_file",
+                "copy cluster.key from the data directory to the path in cluster.key_file, and restart the node",
+            ));
+        } else if *ring.active() != self.node_file.cluster.key && !ring.is_rotating() {
+            found.push(finding(
+                "the old cluster key still opens this node's store",
+                "restart the node, which re-encrypts it",
             ));
         }
         if timeout_at(deadline, self.can_join_through(&cluster.join)).await != Ok(true) {
@@ -213,24 +214,6 @@ impl HostChecks {
         nodes.retain(|home| home.address_scope.includes(home.node, &home.pop, me, pop));
         nodes
     }
-}
-
-/// Checks that the data directory alone does not suffice to decrypt the SDES keys of peers.
-fn stored_keys<'a>(
-    mut policies: impl Iterator<Item = &'a MediaPolicy>,
-    is_protected: bool,
-) -> Option<FindingView> {
-    let needs_sdes = policies
-        .any(|policy| (policy.srtp, policy.keying) == (SrtpMode::Required, SrtpKeying::Sdes));
-    (needs_sdes && !is_protected).then(|| {
-        FindingView::new(
-            "encryption",
-            "a trunk or domain requires SRTP by SDES, but the cluster key that encrypts the \
-             peers' keys is stored with them in the data directory"
-                .to_owned(),
-            "set [storage.encryption] in the node file, or use srtp_keying = \"dtls\"",
-        )
-    })
 }
 
 /// Checks that netlink mode, which announces an address only on the local link, is not expected to
@@ -427,18 +410,6 @@ mod tests {
         assert_eq!(route_finding("a", path_mtu(([127, 0, 0, 1], 5060).into()).ok()), None);
         assert_eq!(route_finding("a", Some(1_280)).unwrap().check, "mtu");
         assert_eq!(route_finding("a", None).unwrap().check, "ports");
-    }
-
-    #[test]
-    fn required_sdes_is_reported_if_the_stored_keys_are_unprotected() {
-        let is_reported = |srtp, keying, is_protected| {
-            let policy = MediaPolicy { srtp, keying, ..MediaPolicy::default() };
-            stored_keys([&policy].into_iter(), is_protected).is_some()
-        };
-        assert!(is_reported(SrtpMode::Required, SrtpKeying::Sdes, false));
-        assert!(!is_reported(SrtpMode::Required, SrtpKeying::Sdes, true));
-        assert!(!is_reported(SrtpMode::Required, SrtpKeying::Dtls, false));
-        assert!(!is_reported(SrtpMode::Optional, SrtpKeying::Sdes, false));
     }
 
     #[test]

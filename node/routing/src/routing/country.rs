@@ -43,9 +43,9 @@ impl Routing {
     pub(super) fn is_barred_premium(&self, number: &str, origin: &CallOrigin<'_>) -> bool {
         let Some(digits) = DialedNumber::new(number).international() else { return false };
         self.bars_premium
-            && DialPlan::is_foreign_premium(digits, self.country_of(origin))
             && !self.is_carrier(origin.trunk)
             && !self.tenant_rules(origin.tenant).allows_premium
+            && DialPlan::is_foreign_premium(digits, self.country_of(origin))
     }
 
     /// Returns whether digits without any prefix, which are priced as an international number, may cost

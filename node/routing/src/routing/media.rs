@@ -34,13 +34,6 @@ impl Routing {
         Arc::clone(policy.unwrap_or(&self.default_media))
     }
 
-    /// Returns the media settings of all trunks and domains.
-    pub fn media_policies(&self) -> impl Iterator<Item = &MediaPolicy> {
-        let of_trunks = self.trunks().iter().map(|trunk| &trunk.policy.media);
-        let of_document = of_trunks.chain(self.domain_media.values());
-        of_document.chain(self.rows.media_policies()).map(|policy| &**policy)
-    }
-
     pub(super) fn media_of_domain(&self, domain: &str) -> Option<&Arc<MediaPolicy>> {
         if domain.bytes().any(|byte| byte.is_ascii_uppercase()) {
             return self.media_of_domain(&domain.to_ascii_lowercase());

@@ -236,14 +236,6 @@ impl Rows {
         row.domains.iter().find(|own| own.name == domain).map(|own| &own.media)
     }
 
-    /// Returns the media settings of all trunks and domains.
-    pub(super) fn media_policies(&self) -> impl Iterator<Item = &Arc<MediaPolicy>> {
-        self.by_tenant.values().flat_map(|row| {
-            let of_trunks = row.trunks.as_slice().iter().map(|trunk| &trunk.policy.media);
-            of_trunks.chain(row.domains.iter().map(|domain| &domain.media))
-        })
-    }
-
     fn insert(&mut self, tenant: Name, row: Row) {
         self.trunks.insert_all(&row.trunks);
         self.with_announcements += usize::from(row.announcements.is_some());

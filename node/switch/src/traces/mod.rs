@@ -178,12 +178,14 @@ impl UnwrittenLoss {
     }
 }
 
-/// Derives the trace keys from the storage keys. Without storage encryption, it uses the root of
-/// the cluster key, which survives key rotation.
+/// Derives the trace keys from the storage keys. Without storage encryption, it uses the
+/// cluster key. Its root opens the traces from before the first rotation.
 fn keys(config: &Config) -> TraceKeys {
     let root = EncryptionKey::new(*config.cluster.key.bytes());
     let hashing = root.derive(b"holdline trace hash v1").first_chunk().copied().unwrap_or_default();
-    let keys = config.storage.keys.iter().chain([&root]);
+    let key = &config.cluster.key;
+    let rotated = (key.link() != key.bytes()).then(|| EncryptionKey::new(*key.link()));
+    let keys = config.storage.keys.iter().chain(&rotated).chain([&root]);
     TraceKeys {
         hashing,
         encryption: keys.map(|key| key.derive(b"holdline trace ring v1")).collect(),

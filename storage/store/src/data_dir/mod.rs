@@ -9,7 +9,7 @@
 //! | `db/` | the database |
 //! | `snapshots/` | snapshot files |
 //! | `HASH_KEY` | the encrypted key for keyed hashes, if encryption at rest is enabled ([`crate::encryption`]) |
-//! | `KEY_ID` | otherwise, the ID of the key that encrypts snapshots and SDES keys |
+//! | `KEY_ID` | otherwise, the ID of the key that encrypts the log, the snapshots and the calls |
 //! | `SYNCED` | the number of synced log writes ([`crate::log`]) |
 //! | `LEASE` | the longest lease of this node or its leader that may still be held, in ms ([`NumberFile`]) |
 //! | `ROUND_TRIP` | the round-trip time for which the next start tunes its timeouts, in ms |

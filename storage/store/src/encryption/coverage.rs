@@ -7,4 +7,7 @@ pub(crate) enum Coverage {
     Everything,
     /// The log entries and the call records, which have collected digits, media keys and whole messages.
     Calls,
+    /// Those, and the records whose secrets the cluster's original key would decrypt: the configuration,
+    /// the tenants and their auth tokens, and the keys of recordings.
+    Secrets,
 }

@@ -148,6 +148,12 @@ impl Keyring {
         Self::new(&[key], [0; 32], Coverage::Calls, random)
     }
 
+    /// Like [`Keyring::for_calls`], but also encrypts the records that have secrets. The first key encrypts.
+    #[must_use]
+    pub fn for_secrets(keys: &[EncryptionKey], random: [u8; 16]) -> Self {
+        Self::new(keys, [0; 32], Coverage::Secrets, random)
+    }
+
     /// Creates a keyring without a directory, for tests.
     #[cfg(test)]
     pub(crate) fn of(keys: &[EncryptionKey], nonce: u8) -> Self {

@@ -13,8 +13,8 @@
 //! After a key rotation, [`EncryptedEngine::reencrypt`] rewrites old values in batches between
 //! regular writes.
 //!
-//! With [`Keyring::for_calls`], no key is hashed, and a value without an SDES key is stored
-//! unchanged.
+//! With [`Keyring::for_calls`] and [`Keyring::for_secrets`], no key is hashed, and only some tables are
+//! encrypted.
 //!
 //! Invariant: with any other keyring, the inner engine never receives a plaintext value outside
 //! [`Table::CdrIndex`].
@@ -89,6 +89,21 @@ impl EncryptedEngine {
         self.inner.with_inner(|disk| self.reencrypt_on(disk, at, limit))
     }
 
+    /// Re-encrypts all values, and removes their earlier copies from the files. Blocks on the disk.
+    ///
+    /// # Errors
+    /// See [`EncryptedEngine::reencrypt`].
+    pub fn reencrypt_all(&self) -> Result<u64, EngineError> {
+        let mut at = ReencryptionProgress::default();
+        while !at.done {
+            self.reencrypt(&mut at, 256)?;
+        }
+        for table in Table::ALL.into_iter().filter(|table| self.keys.coverage.includes(*table)) {
+            self.inner.compact(table, KeyRange { from: &[], to: &END })?;
+        }
+        Ok(at.reencrypted)
+    }
+
     fn reencrypt_on(
         &self,
         disk: &dyn Engine,
@@ -111,7 +126,7 @@ impl EncryptedEngine {
                 }
                 left -= 1;
                 last = Some(key.to_vec());
-                if key_of(value).is_some_and(|id| id != self.keys.current()) {
+                if key_of(value) != Some(self.keys.current()) {
                     old.push((key.to_vec(), value.to_vec()));
                 }
                 ControlFlow::Continue(())
@@ -119,8 +134,12 @@ impl EncryptedEngine {
         }
         let mut batch = EngineBatch::new();
         for (key, value) in old {
-            let decrypted = self.keys.decrypt_value(table, &key, &value);
-            let plain = decrypted.map_err(|error| self.watch.report(error))?;
+            let plain = if self.keys.is_plaintext(&value) {
+                value
+            } else {
+                let decrypted = self.keys.decrypt_value(table, &key, &value);
+                decrypted.map_err(|error| self.watch.report(error))?
+            };
             batch.put(table, key.clone(), self.keys.encrypt_value(table, &key, &plain));
             at.reencrypted += 1;
         }
@@ -151,7 +170,7 @@ impl EncryptedEngine {
             Op::Put(table, ..) => !self.keys.coverage.includes(*table),
             Op::Delete(..) | Op::DeleteRange(..) => true,
         };
-        if self.keys.coverage == Coverage::Calls && batch.ops().iter().all(is_plain) {
+        if self.keys.coverage != Coverage::Everything && batch.ops().iter().all(is_plain) {
             return batch;
         }
         let mut out = EngineBatch::with_capacity(batch.ops().len());
@@ -222,7 +241,7 @@ impl Engine for EncryptedEngine {
     fn index_key(&self) -> [u8; 16] {
         match self.keys.coverage {
             Coverage::Everything => self.keys.hash(Table::CdrIndex.ordinal(), b"index"),
-            Coverage::Calls => self.inner.index_key(),
+            Coverage::Calls | Coverage::Secrets => self.inner.index_key(),
         }
     }
 
@@ -374,6 +393,7 @@ impl Coverage {
         match self {
             Self::Everything => !matches!(table, Table::CdrIndex),
             Self::Calls => matches!(table, Table::Log | Table::Calls),
+            Self::Secrets => matches!(table, Table::Log | Table::Calls | Table::Meta),
         }
     }
 }
@@ -405,7 +425,7 @@ const fn plaintext_prefix(coverage: Coverage, table: Table) -> Option<usize> {
 impl Keyring {
     /// Returns whether a stored value is read without decryption. Format 1 left most in plaintext.
     fn is_plaintext(&self, value: &[u8]) -> bool {
-        self.coverage == Coverage::Calls && value.first() != Some(&MARK)
+        self.coverage != Coverage::Everything && value.first() != Some(&MARK)
     }
 
     /// Returns the key under which a record is stored in the inner engine.
@@ -515,7 +535,9 @@ fn missing(coverage: Coverage, table: Table, id: KeyId) -> EngineError {
     let path = PathBuf::from(format!("table {}", table.as_str()));
     let remedy = match coverage {
         Coverage::Everything => "append its file to storage.encryption.key_files",
-        Coverage::Calls => "set cluster.key or cluster.key_file to the key of this cluster",
+        Coverage::Calls | Coverage::Secrets => {
+            "set cluster.key or cluster.key_file to the key of this cluster"
+        }
     };
     EngineError::Corrupt { path, cause: Arc::new(MissingKey { id, remedy }) }
 }

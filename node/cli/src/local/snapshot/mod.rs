@@ -6,6 +6,7 @@
 mod load;
 mod offline;
 mod progress;
+mod replaced;
 mod restore;
 mod save;
 mod source;

@@ -19,14 +19,14 @@ use holdline_storage::backup::{BackupHeader, load, verify_state};
 use holdline_storage::data_dir::NewDataDir;
 use holdline_storage::{Engine, SnapshotStore, StateError, StateStore};
 
-use super::{BackupCommandError, KeyArgs, invalid, required_key, unlocked};
+use super::{BackupCommandError, KeyArgs, invalid, replaced, required_key, unlocked};
 use crate::error::CliError;
 use crate::output::Console;
 
 /// How to decrypt the secrets in the backed-up configuration and rows, and the auth tokens.
 pub(super) enum SavedSecrets {
     SameKey,
-    OldKey(SecretCipher),
+    OldKey(ClusterKey),
     Lost,
 }
 
@@ -37,7 +37,7 @@ impl SavedSecrets {
         };
         let key = read_secret(file)
             .and_then(|text| ClusterKey::read(&text).map_err(|error| error.to_string()));
-        Ok(Self::OldKey(SecretCipher::new(&key.map_err(BackupCommandError::Unsuitable)?)))
+        Ok(Self::OldKey(key.map_err(BackupCommandError::Unsuitable)?))
     }
 
     /// Encrypts the secrets in the text of a configuration version or a row with the new key.
@@ -48,7 +48,7 @@ impl SavedSecrets {
     ) -> Result<(), BackupCommandError> {
         let opened = match self {
             Self::SameKey => cipher.decrypt(saved),
-            Self::OldKey(old) => old.decrypt(saved),
+            Self::OldKey(old) => SecretCipher::new(old).decrypt(saved),
             Self::Lost => Ok(cipher.replace(saved)),
         };
         *saved = cipher.encrypt(&opened.map_err(|cause| needs_old_key(&cause))?);
@@ -63,7 +63,7 @@ impl SavedSecrets {
     ) -> Option<Result<AuthToken, BackupCommandError>> {
         let old = match self {
             Self::SameKey => cipher,
-            Self::OldKey(old) => old,
+            Self::OldKey(old) => &SecretCipher::new(old),
             Self::Lost => return None,
         };
         let token = old.decrypt_auth_token(saved).map_err(|cause| needs_old_key(&cause));
@@ -133,10 +133,10 @@ pub(super) fn run(
     let opened = holdline_server::open_engine(data_dir.path(), &config);
     let (engine, _) = opened.map_err(|cause| BackupCommandError::Restore(cause.to_string()))?;
     load(&mut reader, engine.as_ref()).map_err(|cause| invalid(file, cause))?;
-    let restored = install(engine, &data_dir, &header, &config, secrets, trust_clock)?;
+    let (restored, unknown) = install(engine, &data_dir, &header, &config, secrets, trust_clock)?;
     data_dir.finish().map_err(BackupCommandError::DataDir)?;
     let records: u64 = contents.tables.iter().map(|(_, count)| count).sum();
-    let Restored { calls_ended, slots_reassigned, .. } = restored;
+    let Restored { calls_ended, slots_reassigned, tokens_suspended, .. } = restored;
     output.line(&format!(
         "restored {} from the backup of cluster {} taken at {}: {records}, \
          {calls_ended} ended, {slots_reassigned} reassigned",
@@ -147,6 +147,16 @@ pub(super) fn run(
         calls_ended = counted(calls_ended, "call"),
         slots_reassigned = counted(slots_reassigned, "slot")
     ))?;
+    let old = replaced::path(&config);
+    let old = old.display();
+    output.line(&match unknown {
+        None => format!("The revocations and erasures that {old} has since the backup were repeated."),
+        Some(why) => format!(
+            "{old} {why}, so it is not known what was revoked or erased since the backup. {} expired: \
+             renew those that are still wanted with holdline token renew NAME. Repeat the erasures.",
+            counted(tokens_suspended, "API token")
+        ),
+    })?;
     for line in next_steps(file, key_args, &header, config.node.id) {
         output.line(&line)?;
     }
@@ -192,6 +202,7 @@ fn next_steps(file: &Path, key: &KeyArgs, header: &BackupHeader, node: NodeId) -
     steps
 }
 
+/// Also returns why the replaced store could not be used, if so.
 fn install(
     engine: Arc<dyn Engine>,
     data_dir: &NewDataDir,
@@ -199,7 +210,7 @@ fn install(
     config: &Config,
     secrets: &SavedSecrets,
     trust_clock: bool,
-) -> Result<Restored, BackupCommandError> {
+) -> Result<(Restored, Option<String>), BackupCommandError> {
     let failed = |error: &dyn std::error::Error| BackupCommandError::Restore(error.to_string());
     let snapshots =
         SnapshotStore::open(&data_dir.snapshots_path()).map_err(|error| failed(&error))?;
@@ -211,17 +222,21 @@ fn install(
         .map(|member| (member.id, Member { rpc: member.rpc, pop: member.pop, role: member.role }))
         .collect();
     let cipher = SecretCipher::new(&config.cluster.key);
-    let (saved, tokens, rows, chunks) = {
+    let (cluster, saved, tokens, rows, chunks) = {
         let state = StateStore::open(Arc::clone(&engine), GROUP, &snapshots);
         let state = state.map_err(|error| failed(&error))?;
         if let SavedSecrets::OldKey(old) = secrets {
-            reencrypt_recordings(&state, old, &cipher).map_err(|error| failed(&error))?;
+            reencrypt_recordings(&state, &SecretCipher::new(old), &cipher)
+                .map_err(|error| failed(&error))?;
         }
         let reader = state.reader();
         let tokens = reader.scan_keyed::<AuthToken>(&[], usize::MAX);
         let rows = reader.scan_keyed::<TenantRecord>(&[], usize::MAX);
-        (reader.configs(), tokens, rows, reader.scan_keyed::<TenantChunk>(&[], usize::MAX))
+        let chunks = reader.scan_keyed::<TenantChunk>(&[], usize::MAX);
+        (reader.cluster().map(|record| record.cluster), reader.configs(), tokens, rows, chunks)
     };
+    let old_key = if let SavedSecrets::OldKey(old) = secrets { *old } else { config.cluster.key };
+    let later = replaced::open(config, old_key, cluster, header.metadata.applied_index);
     let mut configs: Vec<ConfigVersion> = saved.into_iter().map(Arc::unwrap_or_clone).collect();
     if is_copy(header, config) {
         // A rollback must not end the pause.
@@ -240,6 +255,13 @@ fn install(
         .chain(tenants.iter_mut().map(|(_, row)| &mut row.text))
         .chain(staged)
         .try_for_each(|text| secrets.reencrypt(text, &cipher))?;
+    let tokens = match &later {
+        Ok(later) => later.scan_keyed::<AuthToken>(&[], usize::MAX).and_then(|rotated| {
+            let saved = BTreeMap::from_iter(tokens?);
+            Ok(rotated.into_iter().filter(|(tenant, _)| saved.contains_key(tenant)).collect())
+        }),
+        Err(_) => tokens,
+    };
     let tokens = tokens.map_err(|error| failed(&error))?.into_iter();
     let tokens = tokens.filter_map(|(_, token)| secrets.reencrypt_token(&token, &cipher));
     let auth_tokens = tokens.collect::<Result<_, _>>()?;
@@ -262,8 +284,9 @@ fn install(
         now: Clock::start().utc(),
         trust_clock,
         cdrs: header.cdrs,
+        later: later.clone().ok(),
     };
-    restore.run().map_err(|error| failed(&error))
+    Ok((restore.run().map_err(|error| failed(&error))?, later.err()))
 }
 
 const GROUP: GroupId = GroupId(0);

@@ -224,3 +224,21 @@ fn writing_an_encrypted_sdes_key_back_does_not_decrypt_it() {
     put_one(&engine, Table::Calls, &stolen);
     assert_eq!(engine.get(Table::Calls, &[1]).unwrap(), Some(stolen));
 }
+
+#[test]
+fn after_a_rotation_the_original_key_opens_nothing() {
+    let inner = MemoryEngine::new();
+    let tables = [Table::Log, Table::Calls, Table::Meta];
+    tables.iter().for_each(|table| put_one(&sdes_engine(&inner, 1, 1), *table, SDES));
+    let open = |keys: &[_], run| {
+        EncryptedEngine::new(
+            Arc::new(inner.clone()),
+            Arc::new(Keyring::for_secrets(keys, [run; 16])),
+        )
+    };
+    assert_eq!(open(&[key(2), key(1)], 2).reencrypt_all().unwrap(), 3);
+    for table in tables {
+        assert_eq!(open(&[key(2)], 3).get(table, &[1]).unwrap().unwrap(), SDES);
+        assert!(open(&[key(1)], 4).get(table, &[1]).is_err(), "{table:?}");
+    }
+}
