@@ -1,4 +1,4 @@
-//! Receives the large files that a client imports: rate decks, number tables and tenants.
+//! Receives the large files that a client imports: rate decks, numbers, users and tenants.
 //!
 //! Invariant: a listener holds only one such file in memory at a time.
 
@@ -9,7 +9,7 @@ use axum::body::{Body, HttpBody as _};
 use futures::StreamExt as _;
 use holdline_api::Problem;
 use holdline_api::kind::BadRequest;
-use holdline_replica::ReplicaError;
+use holdline_replica::{Progress, ReplicaError};
 use tokio::sync::{Mutex, MutexGuard};
 
 use crate::guard;
@@ -26,11 +26,24 @@ pub(crate) struct FileImports {
     turn: Arc<Mutex<()>>,
     /// The longest pause between two parts of a file.
     idle_timeout: Duration,
+    progress: Progress,
+}
+
+/// The turn of one import, whose progress is shown until it is dropped.
+pub(crate) struct Turn<'a> {
+    progress: &'a Progress,
+    _guard: MutexGuard<'a, ()>,
+}
+
+impl Drop for Turn<'_> {
+    fn drop(&mut self) {
+        self.progress.end();
+    }
 }
 
 impl FileImports {
-    pub(crate) fn new(idle_timeout: Duration) -> Self {
-        Self { turn: Arc::default(), idle_timeout }
+    pub(crate) fn new(idle_timeout: Duration, progress: Progress) -> Self {
+        Self { turn: Arc::default(), idle_timeout, progress }
     }
 
     /// Waits for earlier imports to end, and then reads a file of at most `limit` bytes. The next
@@ -39,19 +52,23 @@ impl FileImports {
         &self,
         body: Body,
         limit: usize,
-    ) -> Result<(MutexGuard<'_, ()>, Vec<u8>), Problem> {
-        let turn = self.turn.lock().await;
-        Ok((turn, read(body, self.idle_timeout, limit).await?))
+    ) -> Result<(Turn<'_>, Vec<u8>), Problem> {
+        let turn = Turn { _guard: self.turn.lock().await, progress: &self.progress };
+        self.progress.begin();
+        let file = read(body, self.idle_timeout, limit, &self.progress).await?;
+        self.progress.set("checking the file", 0, 0);
+        Ok((turn, file))
     }
 }
 
 /// Reads the body into a single buffer, so that the file is never in memory twice.
-async fn read(body: Body, idle_timeout: Duration, limit: usize) -> Result<Vec<u8>, Problem> {
+async fn read(body: Body, idle_timeout: Duration, limit: usize, progress: &Progress) -> Result<Vec<u8>, Problem> {
     let announced = usize::try_from(body.size_hint().lower()).unwrap_or(0);
     let mut file = Vec::with_capacity(announced.min(limit));
     let mut data = body.into_data_stream();
     let began = tokio::time::Instant::now();
     loop {
+        progress.set("receiving the file", file.len(), announced);
         let due = began + Duration::from_secs_f64(file.len() as f64 / MAX_BYTES_PER_S);
         tokio::time::sleep_until(due).await;
         // Other imports wait for this one, so a client must not be able to trickle its file.
@@ -98,7 +115,7 @@ mod tests {
             .on_thread_start(move || started.store(true, Ordering::SeqCst))
             .build()
             .unwrap();
-        let file = runtime.block_on(read(Body::from("49,0.01"), TIMEOUT, 7)).unwrap();
+        let file = runtime.block_on(read(Body::from("49,0.01"), TIMEOUT, 7, &Progress::default())).unwrap();
         assert_eq!(file, b"49,0.01");
         assert!(has_thread.load(Ordering::SeqCst));
     }
@@ -108,7 +125,7 @@ mod tests {
         let size: usize = 4 << 20;
         let body = Body::from(vec![0_u8; size]);
         let began = tokio::time::Instant::now();
-        assert_eq!(read(body, TIMEOUT, size).await.unwrap().len(), size);
+        assert_eq!(read(body, TIMEOUT, size, &Progress::default()).await.unwrap().len(), size);
         assert!(began.elapsed() >= Duration::from_secs_f64(size as f64 / MAX_BYTES_PER_S));
     }
 }

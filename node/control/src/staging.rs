@@ -5,6 +5,33 @@ use std::time::Duration;
 use holdline_model::Command;
 use holdline_replica::{Replica, ReplicaError};
 
+/// Discards what a change has staged, also if its request is abandoned. The command must have no effect on
+/// a change that has been committed.
+#[derive(Debug)]
+pub struct DiscardOnDrop(Replica, Option<Command>);
+
+impl DiscardOnDrop {
+    #[must_use]
+    pub fn new(replica: &Replica, discard: Command) -> Self {
+        Self(replica.clone(), Some(discard))
+    }
+
+    /// Tells it that nothing is left to discard.
+    pub fn disarm(&mut self) {
+        self.1 = None;
+    }
+}
+
+impl Drop for DiscardOnDrop {
+    fn drop(&mut self) {
+        if let Some(discard) = self.1.take() {
+            let raft = self.0.raft.clone();
+            // If this fails, the leader discards it later.
+            self.0.tasks.spawn(async move { raft.propose(&discard).await.ok() });
+        }
+    }
+}
+
 /// Commits one chunk of a large change, and returns how long to pause before the next one.
 ///
 /// It does not wait for this node to apply the chunk. A follower outside the quorum receives entries

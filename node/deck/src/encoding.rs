@@ -3,11 +3,13 @@
 //! Numbers are LEB128. A string is its length followed by UTF-8. The fields are, in order: the
 //! version, the jurisdiction flag, the currency, the destination names, the tariffs and the rows.
 //! The last two are each preceded by their count. Only a table with origins or time bands has version
-//! 2, in which the time zone, the origins, the bands and the scope of each tariff follow.
+//! 2, in which the time zone, the origins, the bands and the scope of each tariff follow. Version 3 is a
+//! layer: the ID of another table, followed by a table with the prefixes in which this one differs from it.
 
 use holdline_types::{Millis, RatesId};
 use sha2::{Digest as _, Sha256};
 
+use crate::layer::Layer;
 use crate::scope::{Origin, Scopes, TimeBand};
 use crate::table::RateRow;
 use crate::{
@@ -34,6 +36,9 @@ impl RateTable {
     /// Encodes the table. This takes about ten bytes per rate.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
+        if let Some(Layer { root, prefixes }) = &self.layer {
+            return [&[LAYERED][..], &root.0, &self.only(prefixes).compacted().encode()].concat();
+        }
         let mut out = Vec::with_capacity(self.rows.len() * 12);
         let version = if self.scopes.is_empty() { PLAIN } else { SCOPED };
         put(&mut out, [version, self.has_jurisdictions.into()]);
@@ -67,6 +72,22 @@ impl RateTable {
     /// The bytes are corrupt or have an unknown version.
     pub fn decode(bytes: &[u8]) -> Result<Self, CorruptRates> {
         RatesDecoder(bytes).table().map(Self::linked).ok_or(CorruptRates)
+    }
+
+    /// Returns the table on which an encoding that starts with these bytes is a layer.
+    #[must_use]
+    pub fn root_of(bytes: &[u8]) -> Option<RatesId> {
+        Some(RatesId(*bytes.strip_prefix(&[LAYERED])?.first_chunk()?))
+    }
+
+    /// Decodes a layer on this table.
+    ///
+    /// # Errors
+    /// The bytes are corrupt, or are no layer.
+    pub fn decode_layer(&self, bytes: &[u8]) -> Result<Self, CorruptRates> {
+        let root = Self::root_of(bytes).ok_or(CorruptRates)?;
+        let top = Self::decode(bytes.get(1 + root.0.len()..).unwrap_or_default())?;
+        Ok(Self { layer: Some(Layer { root, prefixes: top.listed().collect() }), ..self.overlaid(&top) })
     }
 }
 
@@ -211,3 +232,4 @@ impl<'a> RatesDecoder<'a> {
 /// The versions of the encoding.
 const PLAIN: u64 = 1;
 const SCOPED: u64 = 2;
+const LAYERED: u8 = 3;

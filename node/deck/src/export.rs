@@ -68,7 +68,7 @@ impl RateTable {
 }
 
 /// Formats a time, or returns `None` if it stands for no date.
-fn date(at: Millis) -> Option<String> {
+pub(crate) fn date(at: Millis) -> Option<String> {
     let seconds = i64::try_from(at.0 / 1_000).ok().filter(|seconds| *seconds > 0)?;
     let at = OffsetDateTime::from_unix_timestamp(seconds).ok()?;
     let year = at.year();

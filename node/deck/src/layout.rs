@@ -8,7 +8,7 @@ use holdline_types::Currency;
 use serde::de::IntoDeserializer as _;
 use serde::{Deserialize, Serialize};
 
-use crate::{DeckZone, WeekTimes, ZoneOffset};
+use crate::{DeckZone, Price, Steps, WeekTimes, ZoneOffset};
 
 /// How a carrier formats its rate decks. Anything that is not set is detected from each file.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -37,6 +37,24 @@ pub struct DeckLayout {
     pub origins: BTreeMap<String, String>,
     /// The sheet of a workbook that has the rates.
     pub sheet: Option<String>,
+    /// The columns that are not read, whatever they seem to mean.
+    pub ignore: Option<Headings>,
+    /// The minimum and increment of the rows that state none.
+    pub increment: Option<Steps>,
+    /// The factor that converts the prices to whole units of the currency.
+    pub scale: Option<Price>,
+    /// The decimal separator. The other one then separates thousands.
+    pub decimal: Option<DecimalMark>,
+}
+
+/// What separates the decimals of a price.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum DecimalMark {
+    /// 1,250.50
+    Point,
+    /// 1.250,50
+    Comma,
 }
 
 /// The meaning of a column.
@@ -150,6 +168,10 @@ impl DeckLayout {
             weekend: self.weekend.or(other.weekend),
             origins: other.origins.into_iter().chain(self.origins).collect(),
             sheet: self.sheet.or(other.sheet),
+            ignore: self.ignore.or(other.ignore),
+            increment: self.increment.or(other.increment),
+            scale: self.scale.or(other.scale),
+            decimal: self.decimal.or(other.decimal),
         }
     }
 }
@@ -184,5 +206,13 @@ impl FromStr for DateOrder {
 
     fn from_str(text: &str) -> Result<Self, LayoutError> {
         Self::deserialize(text.replace('-', "_").into_deserializer()).map_err(LayoutError::Word)
+    }
+}
+
+impl FromStr for DecimalMark {
+    type Err = LayoutError;
+
+    fn from_str(text: &str) -> Result<Self, LayoutError> {
+        Self::deserialize(text.into_deserializer()).map_err(LayoutError::Word)
     }
 }

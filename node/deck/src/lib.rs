@@ -13,40 +13,38 @@
     clippy::cast_possible_truncation
 )]
 
+mod changes;
 mod encoding;
 mod export;
 mod import;
 mod jurisdiction;
+mod layer;
 mod layout;
 mod prefix;
 mod scope;
+mod special;
 mod table;
 mod tariff;
 mod week;
 mod zone;
 
+pub use changes::{PriceChange, RateChanges};
 pub use encoding::{CorruptRates, rates_id};
 pub use holdline_types::{Currency, InvalidPrice, Price};
 pub use import::{
     DeckImport, ImportError, ImportReport, Importer, MAX_FILE_BYTES, RowError, RowProblem, import,
 };
 pub use jurisdiction::Jurisdiction;
-pub use layout::{Column, DateOrder, DeckLayout, Headings, LayoutError};
+pub use layout::{Column, DateOrder, DecimalMark, DeckLayout, Headings, LayoutError};
 pub use prefix::DialPrefix;
 
-pub use table::{DeckRate, MAX_RATES, RateChanges, RateTable};
+pub use special::{InvalidTerms, SpecialPrice, Steps};
+pub use table::{DeckRate, MAX_RATES, RateTable};
 pub use tariff::{Markup, RateStatus, Tariff};
 pub use week::{InvalidTimes, WeekTimes};
 pub use zone::{DeckZone, InvalidZone, ZoneOffset};
 
-/// Yields the CPU at every `period`th step of a long loop, which should be about a millisecond of
-/// work. Linux lets even a low-priority thread finish its time slice, and a commit can wait for
-/// that at each thread that it passes through.
-fn yield_every(period: usize, step: usize) {
-    if step % period == period - 1 {
-        std::thread::yield_now();
-    }
-}
+use holdline_table::yield_every;
 
 /// Iterates over the rows of a table, and yields the CPU as [`yield_every`] does.
 fn yielding<T>(rows: impl IntoIterator<Item = T>) -> impl Iterator<Item = T> {

@@ -6,12 +6,14 @@
 //! number and follows these links. That visits every matching row, longest prefix and latest date
 //! first.
 
-use std::cmp::{Ordering, Reverse};
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::fmt;
+use std::sync::Arc;
 
 use holdline_types::Millis;
 
+use crate::layer::Layer;
 use crate::scope::{Caller, Origin, Scope, Scopes};
 use crate::{Currency, DialPrefix, Markup, RateStatus, Tariff, yielding};
 
@@ -30,6 +32,10 @@ pub struct RateTable {
     pub(crate) index: Vec<Vec<DialPrefix>>,
     pub(crate) prefixes: usize,
     pub(crate) scopes: Scopes,
+    /// If it is set, only the rates that differ from another table are encoded.
+    pub(crate) layer: Option<Layer>,
+    /// If it is set, the rows are special prices, and this table has all others.
+    pub(crate) base: Option<Arc<Self>>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -56,29 +62,6 @@ pub struct DeckRate<'a> {
     destination: u32,
 }
 
-struct PricedPrefix<'a> {
-    prefix: DialPrefix,
-    rows: &'a [RateRow],
-    is_priced_now: bool,
-    /// Whether the last rate of a series is a price, and not an announced block or deletion.
-    ends_priced: bool,
-}
-
-/// The differences between two decks, in numbers of prefixes. Prices are compared by the latest rate
-/// of each prefix.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct RateChanges {
-    /// Prefixes that only the new deck has a price for.
-    pub added: usize,
-    /// Prefixes that the new deck omits, deletes or blocks, or whose rate has expired or is not
-    /// effective yet.
-    pub removed: usize,
-    /// Prefixes for which a one-minute call costs more, from some origin or at some time.
-    pub increased: usize,
-    /// Prefixes for which a one-minute call costs less.
-    pub decreased: usize,
-}
-
 impl RateTable {
     /// Like [`Self::lookup_from`], for a call without a caller ID.
     #[must_use]
@@ -96,6 +79,14 @@ impl RateTable {
         number: DialPrefix,
         at: Millis,
     ) -> Option<DeckRate<'_>> {
+        let own = self.lookup_own(caller, number, at);
+        let Some(base) = &self.base else { return own };
+        // A special price does not open a destination that the base blocks.
+        let usual = base.lookup_from(caller, number, at);
+        usual.into_iter().chain(own).max_by_key(|rate| (rate.tariff.status == RateStatus::Blocked, rate.prefix.len()))
+    }
+
+    fn lookup_own(&self, caller: &str, number: DialPrefix, at: Millis) -> Option<DeckRate<'_>> {
         let mut block = 0;
         for level in self.index.iter().rev() {
             block = last_in_block(level, block, |prefix| *prefix <= number)?;
@@ -205,17 +196,20 @@ impl RateTable {
 
     /// Returns whether a price can depend on the calling number.
     #[must_use]
-    pub const fn depends_on_caller(&self) -> bool {
-        self.has_jurisdictions || !self.scopes.origins.is_empty()
+    pub fn depends_on_caller(&self) -> bool {
+        self.has_jurisdictions
+            || !self.scopes.origins.is_empty()
+            || self.base.as_ref().is_some_and(|base| base.depends_on_caller())
     }
 
-    /// Returns a copy with the markups added to every price, in order.
+    /// Returns a copy with a markup added to every price.
     #[must_use]
-    pub fn marked_up(&self, markups: &[Markup]) -> Self {
-        let mut table = self.clone();
+    pub fn marked_up(&self, markup: &Markup) -> Self {
+        let base = self.base.as_ref().map(|base| Arc::new(base.marked_up(markup)));
+        let mut table = Self { base, ..self.clone() };
         let priced = table.tariffs.iter_mut().filter(|tariff| tariff.status == RateStatus::Priced);
         for tariff in yielding(priced) {
-            markups.iter().for_each(|markup| markup.apply(tariff));
+            markup.apply(tariff);
         }
         table
     }
@@ -234,8 +228,28 @@ impl RateTable {
 
     /// Returns the number of distinct prefixes.
     #[must_use]
-    pub const fn prefixes(&self) -> usize {
-        self.prefixes
+    pub fn prefixes(&self) -> usize {
+        let Some(base) = &self.base else { return self.prefixes };
+        base.prefixes() + self.rows.iter().filter(|row| base.rates_of(row.prefix).next().is_none()).count()
+    }
+
+    /// Returns the rates with their positions, in the order of their prefixes, from the position `first` on.
+    /// `search` is the start of a prefix or a number, or a part of a destination's name in any letter case.
+    pub fn search(&self, search: &str, first: usize) -> impl Iterator<Item = (usize, DeckRate<'_>)> {
+        let digits: String = search.chars().filter(|c| !" -().".contains(*c)).collect();
+        let number = DialPrefix::of_number(&digits);
+        let text = search.trim().to_lowercase();
+        let mut offset = 0;
+        let names = self.destinations.split_inclusive('\n').filter_map(|name| {
+            offset += name.len();
+            (number.is_none() && name.to_lowercase().contains(&text)).then_some(offset - name.len())
+        });
+        let names: BTreeSet<usize> = yielding(names).collect();
+        let found = yielding(self.rows.iter().enumerate().skip(first)).filter(move |(_, row)| match number {
+            Some(number) => number.is_prefix_of(row.prefix) || row.prefix.is_prefix_of(number),
+            None => names.contains(&(row.destination as usize)),
+        });
+        found.filter_map(|(position, row)| Some((position, self.rate(row)?)))
     }
 
     /// Returns the approximate heap size of the table.
@@ -248,105 +262,6 @@ impl RateTable {
             Origin::Local | Origin::Unknown => 0,
         });
         lists + index + self.destinations.len() + origins.sum::<usize>()
-    }
-
-    /// Returns the number of prefixes that have a price at the time `at` or later.
-    #[must_use]
-    pub fn priced_prefixes(&self, at: Millis) -> usize {
-        self.prices(at).count()
-    }
-
-    /// Returns whether no rate starts or expires after `from` and up to `to`.
-    #[must_use]
-    pub fn is_constant(&self, from: Millis, to: Millis) -> bool {
-        let mut bounds = self.tariffs.iter().flat_map(|tariff| [tariff.from, tariff.until]);
-        bounds.all(|bound| bound <= from || to < bound)
-    }
-
-    /// Compares this table with one that replaces it at the time `at`.
-    #[must_use]
-    pub fn changes(&self, new: &Self, at: Millis) -> RateChanges {
-        let mut changes = RateChanges::default();
-        let mut old = self.prices(at).peekable();
-        for is in new.prices(at) {
-            while old.next_if(|was| was.prefix < is.prefix).is_some() {
-                changes.removed += 1;
-            }
-            let Some(was) = old.next_if(|was| was.prefix == is.prefix) else {
-                changes.added += 1;
-                continue;
-            };
-            if (was.is_priced_now && !is.is_priced_now) || (was.ends_priced && !is.ends_priced) {
-                changes.removed += 1;
-                continue;
-            }
-            // A series that the new deck lacks shows only from the other side.
-            let old_rows = if self.scopes.is_empty() { &[][..] } else { was.rows };
-            let back = self.compare(old_rows, new, is.rows, at).map(Ordering::reverse);
-            match new.compare(is.rows, self, was.rows, at).max(back) {
-                Some(Ordering::Greater) => changes.increased += 1,
-                Some(Ordering::Less) => changes.decreased += 1,
-                Some(Ordering::Equal) | None => {}
-            }
-        }
-        changes.removed += old.count();
-        changes
-    }
-
-    /// Compares each series of a prefix with the same one in another table, or else with the most
-    /// expensive there. Returns `Greater` if any costs more, and `None` if none differs.
-    fn compare(
-        &self,
-        rows: &[RateRow],
-        other: &Self,
-        others: &[RateRow],
-        at: Millis,
-    ) -> Option<Ordering> {
-        let orderings = self.latest(rows, at).filter_map(|own| {
-            let is_same =
-                |tariff: &&Tariff| self.scopes.is_same(own.scope(), &other.scopes, tariff.scope());
-            let same = other.latest(others, at).find(is_same).map(Tariff::minute);
-            Some(
-                own.minute()
-                    .cmp(&same.or_else(|| other.latest(others, at).map(Tariff::minute).max())?),
-            )
-        });
-        orderings.filter(|ordering| ordering.is_ne()).max()
-    }
-
-    /// Returns the last price of each series among the rows of a prefix.
-    fn latest<'a>(&'a self, rows: &'a [RateRow], at: Millis) -> impl Iterator<Item = &'a Tariff> {
-        self.outlook(rows, at).filter_map(|[now, last]| last.or(now))
-    }
-
-    /// Returns two tariffs for each series among the rows of a prefix, if they are prices: that at the
-    /// time `at`, and the last one that has not expired.
-    fn outlook<'a>(
-        &'a self,
-        rows: &'a [RateRow],
-        at: Millis,
-    ) -> impl Iterator<Item = [Option<&'a Tariff>; 2]> {
-        self.split(rows).map(move |rows| {
-            let newest_first = rows.iter().rev().filter_map(|row| Some(self.rate(row)?.tariff));
-            let mut unexpired = newest_first.filter(|tariff| at < tariff.until).peekable();
-            let last = unexpired.peek().copied();
-            let now = unexpired.find(|tariff| tariff.from <= at);
-            [now, last].map(|tariff| tariff.filter(|tariff| tariff.status == RateStatus::Priced))
-        })
-    }
-
-    /// Returns the prefixes that are priced at the time `at`, or by a last rate that has not expired.
-    fn prices(&self, at: Millis) -> impl Iterator<Item = PricedPrefix<'_>> {
-        self.by_prefix().filter_map(move |rows| {
-            let mut is_priced_now = false;
-            let mut ends_priced = false;
-            for [now, last] in self.outlook(rows, at) {
-                is_priced_now |= now.is_some();
-                ends_priced |= last.is_some();
-            }
-            let prefix = rows.first().filter(|_| is_priced_now || ends_priced)?.prefix;
-            Some(PricedPrefix { prefix, rows, is_priced_now, ends_priced })
-        })
     }
 
     /// Splits the rows of a prefix into its series.
@@ -378,6 +293,10 @@ impl RateTable {
 
     pub(crate) fn by_prefix(&self) -> impl Iterator<Item = &[RateRow]> {
         yielding(self.rows.chunk_by(|a, b| a.prefix == b.prefix))
+    }
+
+    pub(crate) fn listed(&self) -> impl Iterator<Item = DialPrefix> {
+        self.by_prefix().filter_map(|rows| Some(rows.first()?.prefix))
     }
 
     /// Returns the rates of exactly this prefix, series by series.
@@ -476,6 +395,29 @@ impl<'a> DeckRate<'a> {
         });
         let band = self.time_band().map(|band| format!("in {band} {}", self.table.scopes.zone));
         origin.into_iter().chain(band).reduce(|origin, band| format!("{origin} {band}"))
+    }
+}
+
+/// Prints the terms, as in `0.0120 EUR per minute, billed 60/1, plus 0.0100 per call`.
+impl fmt::Display for DeckRate<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Tariff { rates: [inter, intra, neither], connect_fee, minimum_s, increment_s, .. } = *self.tariff;
+        match self.tariff.status {
+            RateStatus::Blocked => f.write_str("blocked")?,
+            RateStatus::Deleted => f.write_str("deleted")?,
+            RateStatus::Priced => {
+                let currency = self.table.currency.map(|code| format!(" {code}")).unwrap_or_default();
+                write!(f, "{neither}{currency} per minute")?;
+                if [inter, intra] != [neither; 2] {
+                    write!(f, " (interstate {inter}, intrastate {intra})")?;
+                }
+                write!(f, ", billed {minimum_s}/{increment_s}")?;
+                if connect_fee.0 > 0 {
+                    write!(f, ", plus {connect_fee} per call")?;
+                }
+            }
+        }
+        self.restriction().map_or(Ok(()), |calls| write!(f, ", {calls}"))
     }
 }
 

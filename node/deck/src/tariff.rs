@@ -3,7 +3,7 @@
 use holdline_types::{Millis, RateTerms};
 
 use crate::scope::Scope;
-use crate::{Jurisdiction, Price};
+use crate::{DialPrefix, Jurisdiction, Price, SpecialPrice};
 
 /// The prices and billing rules of a prefix during one period.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -110,17 +110,19 @@ impl Tariff {
 }
 
 /// What a sell deck adds to the prices of another deck.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Markup {
     /// The percentage that is added to the prices per minute and to the connect fee.
     pub percent: Price,
     /// The amount that is then added to the prices per minute.
     pub per_minute: Price,
+    /// The prices that then replace those of single prefixes.
+    pub prices: Vec<(DialPrefix, SpecialPrice)>,
 }
 
 impl Markup {
     /// Marks a tariff up. Each price is rounded half up to twelve places.
-    pub(crate) fn apply(self, tariff: &mut Tariff) {
+    pub(crate) fn apply(&self, tariff: &mut Tariff) {
         let whole = 100 * Price::ONE.0;
         let scaled = |price: Price| price.scaled(whole.saturating_add(self.percent.0), whole);
         tariff.connect_fee = scaled(tariff.connect_fee);

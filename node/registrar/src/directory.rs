@@ -28,6 +28,11 @@ pub trait Directory: fmt::Debug + Send + Sync {
         true
     }
 
+    /// Returns whether some users of a domain were imported with only an MD5 hash.
+    fn has_md5_only_users(&self, _domain: &str) -> bool {
+        false
+    }
+
     /// Looks up a user. The users of a removed tenant are stored, but not found.
     ///
     /// # Errors

@@ -8,6 +8,7 @@
 
 mod cdrs;
 mod error;
+mod progress;
 
 use std::time::Duration;
 
@@ -22,6 +23,8 @@ use tokio_util::task::TaskTracker;
 pub use cdrs::SearchCdrs;
 pub use error::ReplicaError;
 
+pub use progress::{Progress, ProgressStep};
+
 /// Reads the replicated state and commits commands. Clones are cheap.
 #[derive(Clone, Debug)]
 pub struct Replica {
@@ -32,6 +35,7 @@ pub struct Replica {
     pub state: StateReader,
     pub clock: Clock,
     pub tasks: TaskTracker,
+    pub progress: Progress,
     forwarder: Forwarder,
 }
 
@@ -49,6 +53,7 @@ impl Replica {
         Self {
             node: runtime.config.node.id,
             state: raft.state(),
+            progress: Progress::default(),
             raft,
             clock: runtime.clock.clone(),
             tasks: runtime.tasks.clone(),

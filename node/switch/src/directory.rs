@@ -38,6 +38,10 @@ impl Directory for StateDirectory {
         self.state.limits(|table| table.tenants().has(tenant)).unwrap_or(true)
     }
 
+    fn has_md5_only_users(&self, domain: &str) -> bool {
+        matches!(self.state.keyed(domain.as_bytes()), Ok(Some(holdline_model::user_import::Md5Domain)))
+    }
+
     fn user(&self, aor: &Aor) -> Result<Option<UserRecord>, Unreadable> {
         let user = self.state.user(aor).map_err(|error| unreadable(&error))?;
         Ok(user.filter(|user| self.has_tenant(&user.tenant)))

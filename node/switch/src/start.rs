@@ -97,6 +97,8 @@ pub struct Switch {
     pub push: Arc<PushSender>,
     pub applications: Arc<Applications>,
     pub media: Arc<MediaHealth>,
+    /// `None` on a node without a relay.
+    pub relay: Option<Arc<dyn media::Relay>>,
     pub auth_tokens: AuthTokens,
     pub recordings: Recordings,
     recorder: Arc<Recorder>,

@@ -61,6 +61,7 @@ mod slots;
 mod standalone;
 mod streams;
 mod tenant;
+mod user_import;
 mod trunk_registration;
 
 pub mod memory;
@@ -137,6 +138,7 @@ pub fn apply<S: LimitState>(
         Command::Conference(command) => conference::apply(state, position, command, actions)?,
         Command::Deck(command) => deck::apply(state, position, command, actions)?,
         Command::Ban(ban) => ban::apply(state, position, **ban)?,
+        Command::UserImport(command) => user_import::apply(state, position, command)?,
         Command::IsolatedCdr(node, cdr) => isolated::apply(state, position, *node, cdr)?,
         Command::AddressHolders(holders) => {
             state.put_keyed(&[], &**holders)?;

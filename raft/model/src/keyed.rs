@@ -149,6 +149,12 @@ pub enum Keyspace {
     IsolatedCdrs = 172,
     /// [`crate::holders::AddressHolders`], under the empty key.
     AddressHolders = 173,
+    /// [`crate::user_import::UserImport`], by its ID.
+    UserImports = 174,
+    /// [`crate::user_import::UserChunk`], by import and index.
+    UserChunks = 175,
+    /// [`crate::user_import::Md5Domain`], by domain.
+    Md5Domains = 176,
 }
 
 /// The result of a scan: records with their keys.

@@ -42,6 +42,7 @@ mod standalone;
 mod state;
 pub mod stream;
 pub mod tenant;
+pub mod user_import;
 mod url;
 mod wait;
 

@@ -221,3 +221,6 @@ pub const STAGED_BYTES: usize = 32 << 10;
 
 /// What has been staged and not activated is dropped after this many milliseconds without a change.
 pub const STAGED_ABANDONED_MS: u64 = 10 * 60_000;
+
+/// The leader discards an import of numbers, users or tenants that has staged nothing for this long.
+pub const STAGED_IDLE_MS: u64 = 60_000;

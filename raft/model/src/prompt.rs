@@ -10,7 +10,9 @@ use crate::hash::Sha256Hash;
 use crate::{Keyed, Keyspace, Millis, Name, limits};
 
 /// The maximum size of a prompt, in bytes.
-pub const MAX_PROMPT_BYTES: usize = 4 << 20;
+pub const MAX_PROMPT_BYTES: usize = 16 << 20;
+/// The same in format 1.
+pub const MAX_FORMAT_1_PROMPT_BYTES: usize = 4 << 20;
 /// The maximum number of prompts of one tenant.
 pub const MAX_TENANT_PROMPTS: usize = 256;
 /// The maximum number of chunks of one tenant's prompts (64 MiB).

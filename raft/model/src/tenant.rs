@@ -244,7 +244,7 @@ impl StagedTenants {
     /// Returns whether the proposer has stopped without committing or discarding the import.
     #[must_use]
     pub fn is_abandoned(&self, now: Millis) -> bool {
-        self.moved.is_none() && now.since(self.touched_at) >= crate::limits::STAGED_ABANDONED_MS
+        self.moved.is_none() && now.since(self.touched_at) >= crate::limits::STAGED_IDLE_MS
     }
 }
 

@@ -51,8 +51,13 @@ pub(super) fn check_host(headers: &HeaderMap) -> Result<(), Problem> {
 pub(super) fn check_content_type(request: &Request) -> Result<(), Problem> {
     let headers = request.headers();
     let path = request.uri().path();
-    let is_tenants = path == holdline_api::import_tenants::PATH;
-    let is_file = is_tenants || crate::guard::is_deck(path) || path == "/v1/numbers";
+    let tables = [
+        holdline_api::import_tenants::PATH,
+        holdline_api::import_numbers::PATH,
+        holdline_api::import_users::PATH,
+        holdline_api::compare_cdrs::PATH,
+    ];
+    let is_file = tables.contains(&path) || crate::guard::is_deck(path);
     let is_prompt = crate::guard::is_prompt(path);
     let expected = match is_file {
         true => "text/csv",

@@ -17,7 +17,7 @@ use holdline_api::{
     NumbersChangedView, PageView, Problem, Raw, Reply,
 };
 use holdline_config::ConfigSection;
-use holdline_control::staging::{commit_idempotent, stage_chunk};
+use holdline_control::staging::{DiscardOnDrop, commit_idempotent, stage_chunk};
 use holdline_control::{ClusterApiError, Control, Tenants};
 use holdline_model::hash::mix;
 use holdline_model::number::{
@@ -27,7 +27,7 @@ use holdline_model::number::{
 use holdline_model::{Command, Name, Rejection};
 use holdline_replica::{Replica, ReplicaError};
 use holdline_routing::numbers::{
-    HEADER, MAX_FILE_BYTES, NumberChange, NumberContext, NumberCounts, NumberPlan,
+    HEADER, MAX_FILE_BYTES, NumberChange, NumberContext, NumberCounts, NumberFile, NumberPlan,
 };
 use holdline_storage::{StateError, StateReader};
 use holdline_switch::active_config::ActiveConfig;
@@ -100,9 +100,11 @@ impl NumberApi<Context> for Numbers {
         file: Body,
     ) -> Result<NumbersChangedView, Problem> {
         let (_turn, file) = self.imports.receive(file, MAX_FILE_BYTES).await?;
-        // Valid rows are ASCII, so a row in another encoding is rejected with its line.
-        let file = String::from_utf8_lossy_owned(file);
-        self.change(caller, NumberChange::Import(file), query).await
+        let country = self.tenants.active().await.routing.country_code().unwrap_or_default();
+        let read = self.replica.run_low_priority(move |_| NumberFile::read(&file, &country));
+        let file = read.await?.map_err(ClusterApiError::from)?;
+        let understood = file.understood.clone();
+        Ok(NumbersChangedView { understood, ..self.change(caller, NumberChange::Import(file), query).await? })
     }
 
     async fn export_numbers(
@@ -119,7 +121,9 @@ impl NumberApi<Context> for Numbers {
                 // Calls share these threads.
                 tokio::task::yield_now().await;
                 let page = &table.pages()[position].1;
-                let line = |entry: NumberEntry<'_>| format!("{entry}\n");
+                let line = |entry: NumberEntry<'_>| {
+                    format!("{},{},{}\n", entry.range, entry.tenant, holdline_api::csv_field(&NumberTarget::join(&entry.targets)))
+                };
                 match &tenant {
                     Some(tenant) => page.of_tenant(tenant).map(line).collect::<String>(),
                     None => page.entries_from(PhoneNumber::default()).map(line).collect(),
@@ -195,7 +199,7 @@ impl Numbers {
             change: Arc::new(change),
             tenant: caller.tenant.clone(),
             staged: StagedPages::default(),
-            is_unfinished: false,
+            discard: None,
         };
         let view = update.run(query).await?;
         if !query.dry_run {
@@ -239,7 +243,7 @@ struct NumberUpdate<'a> {
     /// The tenant that the author is restricted to.
     tenant: Option<Name>,
     staged: StagedPages,
-    is_unfinished: bool,
+    discard: Option<DiscardOnDrop>,
 }
 
 /// The pages that a change has staged in all of its attempts.
@@ -291,7 +295,7 @@ impl NumberUpdate<'_> {
                 return Err(ClusterApiError::ConfirmationRequired { effects, version: None });
             }
             let NumberCounts { added, changed, removed, unchanged } = counts;
-            let view = NumbersChangedView { added, changed, removed, unchanged, effects };
+            let view = NumbersChangedView { added, changed, removed, unchanged, effects, understood: Vec::new() };
             let Some(table) = table.filter(|_| !query.dry_run) else { return Ok(view) };
             self.stage(staged).await?;
             let activation = NumberActivation::new(self.id, &present, &table);
@@ -303,8 +307,8 @@ impl NumberUpdate<'_> {
                     numbers.replica.linearize().await?;
                 }
                 outcome => {
-                    self.is_unfinished = outcome.is_err();
                     outcome?;
+                    self.discard.iter_mut().for_each(DiscardOnDrop::disarm);
                     return Ok(view);
                 }
             }
@@ -341,9 +345,11 @@ impl NumberUpdate<'_> {
     /// Commits the pages that are not yet staged, slowly enough not to delay calls.
     async fn stage(&mut self, all: StagedPages) -> Result<(), ReplicaError> {
         let replica = &self.numbers.replica;
-        self.is_unfinished = true;
+        let discard = Command::Numbers(Box::new(NumberCommand::Discard { change: self.id }));
+        self.discard.get_or_insert_with(|| DiscardOnDrop::new(replica, discard));
         let mut pause = Duration::ZERO;
         for (index, page) in (0..).zip(&all.pages).skip(self.staged.pages.len()) {
+            replica.progress.set("replicating", index as usize, all.pages.len());
             tokio::time::sleep(pause).await;
             let id = PageId { change: self.id, index };
             let at = replica.clock.now();
@@ -352,17 +358,6 @@ impl NumberUpdate<'_> {
         }
         self.staged = all;
         Ok(())
-    }
-}
-
-impl Drop for NumberUpdate<'_> {
-    fn drop(&mut self) {
-        if self.is_unfinished {
-            let discard = Command::Numbers(Box::new(NumberCommand::Discard { change: self.id }));
-            let raft = self.numbers.replica.raft.clone();
-            // If this fails, the leader discards the pages later.
-            self.numbers.replica.tasks.spawn(async move { raft.propose(&discard).await.ok() });
-        }
     }
 }
 

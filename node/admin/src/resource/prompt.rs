@@ -1,7 +1,8 @@
 //! Prompts. A file is staged through the Raft log in throttled chunks, of which the last activates it.
 //!
-//! The node never decodes a file: it only looks at its first bytes.
+//! A file is decoded before it is stored, by the same helper process that decodes it for calls.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::{Body, to_bytes};
@@ -9,15 +10,16 @@ use axum::http::header;
 use holdline_api::kind::{BadRequest, NotFound};
 use holdline_api::{
     MAX_PROMPT_BYTES, PageView, Problem, PromptApi, PromptListQuery, PromptQuery,
-    PromptRemovalQuery, PromptView, Raw, Reply, time,
+    PromptRemovalQuery, PromptUploadQuery, PromptView, Raw, Reply, time,
 };
 use holdline_control::staging::{commit_idempotent, stage_chunk};
 use holdline_control::{ClusterApiError, Control};
 use holdline_model::limits::{MAX_NAME_BYTES, STAGED_BYTES};
-use holdline_model::prompt::{PromptChunk, PromptCommand, PromptRecord};
+use holdline_model::prompt::{MAX_FORMAT_1_PROMPT_BYTES, PromptChunk, PromptCommand, PromptRecord};
 use holdline_model::tenant::DEFAULT_TENANT;
-use holdline_model::{Command, Name};
+use holdline_model::{Command, Format, Name};
 use holdline_replica::{Replica, ReplicaError};
+use holdline_switch::media::Relay;
 use sha2::{Digest as _, Sha256};
 
 use super::tenant::KnownTenants;
@@ -28,6 +30,8 @@ use crate::{Caller, guard};
 pub(super) struct Prompts {
     replica: Replica,
     known: KnownTenants,
+    /// `None` on a node without a relay.
+    relay: Option<Arc<dyn Relay>>,
     /// Held by the upload whose turn it is, so that parallel ones keep the throttle.
     turn: tokio::sync::Mutex<()>,
 }
@@ -69,7 +73,7 @@ impl PromptApi<Context> for Prompts {
         &self,
         Context { caller, .. }: &Context,
         name: String,
-        query: PromptQuery,
+        query: PromptUploadQuery,
         file: Body,
     ) -> Result<PromptView, Problem> {
         let tenant = owner(caller, query.tenant)?;
@@ -85,12 +89,8 @@ impl PromptApi<Context> for Prompts {
         // `guard` has received the body.
         let file = to_bytes(file, MAX_PROMPT_BYTES).await;
         let file = file.map_err(|_| guard::too_large(MAX_PROMPT_BYTES))?;
-        if media_type(&file).is_none() {
-            let next_step =
-                "convert it, for example with ffmpeg -i FILE -ac 1 -ar 16000 prompt.wav";
-            return Err(BadRequest::problem("the file is neither WAV nor MP3", next_step));
-        }
         let _turn = self.turn.lock().await;
+        self.check_playable(&file).await?;
         let content = file.clone();
         let prompt = PromptRecord {
             tenant,
@@ -100,6 +100,9 @@ impl PromptApi<Context> for Prompts {
             upload: getrandom::u64().map_err(|_| ReplicaError::Overloaded)?,
             uploaded_at: self.replica.clock.now(),
         };
+        if query.dry_run {
+            return Ok(self.view(prompt));
+        }
         let mut pause = Duration::ZERO;
         for (index, chunk) in (0..).zip(file.chunks(STAGED_BYTES)) {
             tokio::time::sleep(pause).await;
@@ -138,8 +141,20 @@ impl Prompts {
         Self {
             replica: control.replica.clone(),
             known: KnownTenants::new(control),
+            relay: control.switch.relay.clone(),
             turn: tokio::sync::Mutex::default(),
         }
+    }
+
+    async fn check_playable(&self, file: &[u8]) -> Result<(), Problem> {
+        let next_step = "convert it to another format, for example with ffmpeg -i FILE -ac 1 -ar 16000 prompt.wav";
+        let invalid = |cause: String| BadRequest::problem(cause, next_step);
+        media_type(file).ok_or_else(|| invalid("the file is neither WAV nor MP3".to_owned()))?;
+        if file.len() > MAX_FORMAT_1_PROMPT_BYTES && self.replica.state.format() < Format::V2 {
+            return Err(guard::too_large(MAX_FORMAT_1_PROMPT_BYTES));
+        }
+        let Some(relay) = &self.relay else { return Ok(()) };
+        relay.decode(file.to_vec()).await.map(drop).map_err(|cause| invalid(format!("the file cannot be played: {cause}")))
     }
 
     async fn stored(

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use axum::body::Body;
 use futures::{StreamExt as _, stream};
-use holdline_api::kind::{BadRequest, InvalidConfig, NotFound};
+use holdline_api::kind::{BadRequest, NotFound};
 use holdline_api::{
     MAX_TENANT_FILE_BYTES, Problem, TenantExportQuery, TenantImportQuery, TenantRemovalQuery,
     TenantsChangedView,
@@ -43,7 +43,6 @@ impl TenantFiles {
         file: Body,
     ) -> Result<TenantsChangedView, Problem> {
         let (_turn, file) = self.imports.receive(file, MAX_TENANT_FILE_BYTES).await?;
-        let file = self.replica.run(move |_| text(file)).await??;
         self.change(caller, NewRows::Imported { file, replace }, dry_run, yes).await
     }
 
@@ -86,7 +85,7 @@ impl TenantFiles {
         let role = caller.role;
         let change =
             TenantChange { to, expected: None, role, is_self_service: false, dry_run, yes };
-        let ConfigOutcome { changes, effects, warnings, tenants, nodes_behind, .. } =
+        let ConfigOutcome { changes, effects, warnings, tenants, nodes_behind, understood, .. } =
             self.tenants.change(change).await?;
         if !dry_run {
             // The summary comes first, because a long entry is cut off.
@@ -97,7 +96,7 @@ impl TenantFiles {
             caller.audit(rest.to_vec());
         }
         let nodes_behind = nodes_behind.into_iter().map(|node| node.0).collect();
-        Ok(TenantsChangedView { changes, effects, warnings, nodes_behind })
+        Ok(TenantsChangedView { changes, effects, warnings, nodes_behind, understood })
     }
 }
 
@@ -111,15 +110,6 @@ fn name_lines(verb: &str, names: &[Name]) -> Vec<String> {
         }
     }
     lines
-}
-
-fn text(file: Vec<u8>) -> Result<String, Problem> {
-    String::from_utf8(file).map_err(|error| {
-        let valid = error.as_bytes().iter().take(error.utf8_error().valid_up_to());
-        let line = 1 + valid.filter(|byte| **byte == b'\n').count();
-        let next_step = "nothing was changed; save the file as UTF-8";
-        InvalidConfig::problem(format!("line {line} is not valid UTF-8"), next_step)
-    })
 }
 
 fn selected(

@@ -41,7 +41,7 @@ endpoints! {
         roles: OPERATOR,
         audit: Change,
         body: RequestBody::csv("number,tenant,target\n+49305552XX,,pbx:alice@example.com\n")
-            .description("Rows of number,tenant,target (docs/how-to/manage-numbers.md)"),
+            .description("A CSV or XLSX file with the columns number,tenant,target (docs/how-to/manage-numbers.md)"),
         responses: [status(200, "The changes")],
         problems: [InvalidNumbers, ConfirmationRequired, ChangeRejected],
     }
@@ -154,6 +154,10 @@ pub struct NumbersChangedView {
     /// The destructive effects, which need confirmation.
     #[view(tenant)]
     pub effects: Vec<String>,
+    /// For an import, how the file was read, and its first rows.
+    #[view(tenant)]
+    #[serde(default)]
+    pub understood: Vec<String>,
 }
 
 impl NumbersChangedView {

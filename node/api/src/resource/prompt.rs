@@ -43,14 +43,14 @@ endpoints! {
         handler_filters: true,
     }
 
-    /// Upload a prompt, or replace its file
-    fn put_prompt(#[path(PROMPT_NAME)] name: String, query: PromptQuery, file: Body) -> PromptView {
+    /// Upload a prompt, or replace its file; one that calls could not play is rejected
+    fn put_prompt(#[path(PROMPT_NAME)] name: String, query: PromptUploadQuery, file: Body) -> PromptView {
         route: PUT "/v1/prompts/{name}",
         roles: OPERATOR,
         scope: OwnTenant,
         audit: Change,
         body: RequestBody::binary("RIFF....WAVE")
-            .description("A WAV or MP3 file of up to 4 MiB (docs/how-to/play-audio.md)"),
+            .description("A WAV or MP3 file of up to 16 MiB (docs/how-to/play-audio.md)"),
         responses: [status(200, "The prompt")],
         problems: [ChangeRejected],
     }
@@ -122,4 +122,16 @@ pub struct PromptRemovalQuery {
     /// Confirm that the file is deleted
     #[serde(default)]
     pub yes: bool,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize, IntoParams, TenantQuery)]
+#[serde(default, deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub struct PromptUploadQuery {
+    /// The tenant that owns the prompt; defaults to that of the token, or else to `default`
+    #[view(tenant)]
+    pub tenant: Option<String>,
+    /// Only check the file
+    #[view(tenant)]
+    pub dry_run: bool,
 }

@@ -43,7 +43,7 @@ pub(crate) enum NumberCommand {
     ///
     /// Numbers that the file does not list stay as they are.
     Import {
-        /// CSV file with the columns number,tenant,target, or - for standard input
+        /// CSV or XLSX file with the columns number,tenant,target, or - for standard input
         file: PathBuf,
         #[command(flatten)]
         options: ChangeArgs,
@@ -98,9 +98,15 @@ fn change(
     let request = |yes, _| request(&NumberChangeQuery { dry_run, yes });
     let response = cluster.send_confirmed(&client, output, request)?;
     let Some(view) = cluster.view(&response, output)? else { return Ok(()) };
-    output.line(&view.summary())?;
-    if dry_run {
-        view.effects.iter().try_for_each(|effect| output.line(&format!("this {effect}")))?;
+    print_import(&view.understood, &view.summary(), dry_run.then_some(&view.effects), output)
+}
+
+/// Prints how a file was understood and what it changes. A dry run has `effects` to show.
+pub(super) fn print_import(understood: &[String], summary: &str, effects: Option<&Vec<String>>, output: &mut Console) -> Result<(), CliError> {
+    understood.iter().try_for_each(|line| output.line(line))?;
+    output.line(summary)?;
+    if let Some(effects) = effects {
+        effects.iter().try_for_each(|effect| output.line(&format!("this {effect}")))?;
         output.line("dry run: nothing was changed")?;
     }
     Ok(())
@@ -115,13 +121,15 @@ pub(super) fn download(
 ) -> Result<(), CliError> {
     let client = cluster.client()?.with_timeout(TRANSFER_TIMEOUT);
     let mut stream = client.stream(request)?;
+    let bar = crate::progress::counter(output, "{bytes} received");
     loop {
         let interrupted = |error| CliError::File { path: what.into(), error };
         let part = stream.body.fill_buf().map_err(interrupted)?;
         let length = part.len();
         if length == 0 || !output.data(part)? {
-            return Ok(());
+            return Ok(output.flush().map(drop)?);
         }
+        bar.inc(length as u64);
         stream.body.consume(length);
     }
 }

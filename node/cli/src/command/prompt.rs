@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::Subcommand;
 use holdline_api as api;
-use holdline_api::{MAX_PROMPT_BYTES, PromptQuery, PromptRemovalQuery, WIDE_CHANGE_TIMEOUT};
+use holdline_api::{MAX_PROMPT_BYTES, PromptRemovalQuery, PromptUploadQuery, WIDE_CHANGE_TIMEOUT};
 
 use super::deck;
 use crate::error::CliError;
@@ -17,12 +17,15 @@ pub(crate) enum PromptCommand {
     Add {
         /// Name by which calls play it, as prompt:NAME
         name: String,
-        /// WAV or MP3 file of up to 4 MiB, or - for standard input
+        /// WAV or MP3 file of up to 16 MiB, or - for standard input
         file: PathBuf,
         /// Tenant that owns it. Defaults to that of the token, or else to `default`, whose prompts
         /// every tenant can play
         #[arg(long, value_name = "NAME")]
         tenant: Option<String>,
+        /// Check that the file can be played, without storing it
+        #[arg(long)]
+        dry_run: bool,
     },
     /// Remove a prompt
     Remove {
@@ -40,11 +43,15 @@ pub(super) fn run(
     output: &mut Console,
 ) -> Result<(), CliError> {
     match command {
-        PromptCommand::Add { name, file, tenant } => {
+        PromptCommand::Add { name, file, tenant, dry_run } => {
             let file = deck::read(&file, MAX_PROMPT_BYTES)?;
-            let request = api::put_prompt(&name, &PromptQuery { tenant }).binary(file);
-            let response = cluster.client()?.with_timeout(WIDE_CHANGE_TIMEOUT).send(request)?;
+            let request = api::put_prompt(&name, &PromptUploadQuery { tenant, dry_run }).binary(file);
+            let client = cluster.client()?.with_timeout(WIDE_CHANGE_TIMEOUT);
+            let response = crate::progress::send(&client, request, output)?;
             let Some(prompt) = cluster.view(&response, output)? else { return Ok(()) };
+            if dry_run {
+                return Ok(output.line("dry run: the file can be played, and was not stored")?);
+            }
             let tenant = prompt.tenant;
             Ok(output
                 .line(&format!("prompt {name} of tenant {tenant} stored: play prompt:{name}"))?)

@@ -1,20 +1,18 @@
 //! `holdline user add`, `remove`, `suspend`, `resume` and `import`.
 //!
 //! A password is read from standard input or a file, or generated locally. It is never an argument,
-//! which other users could see in the process list. Only its digest hashes (HA1) are sent to the
-//! cluster.
+//! which other users could see in the process list. `add` sends only its digest hashes (HA1) to
+//! the cluster.
 
-use std::collections::BTreeMap;
 use std::io::Read;
 use std::path::{Path, PathBuf};
-use std::thread;
-use std::time::Duration;
 
 use clap::Subcommand;
 use holdline_api as api;
-use holdline_api::{Aor, Client, ClientError, MIN_PASSWORD, UserBody, YesQuery, counted};
+use holdline_api::{Aor, MAX_USER_FILE_BYTES, MIN_PASSWORD, UserBody, UserImportQuery, YesQuery};
 
-use super::tenant;
+use super::number::{TRANSFER_TIMEOUT, print_import};
+use super::{deck, tenant};
 use crate::error::CliError;
 use crate::output::Console;
 use crate::target::ClusterTarget;
@@ -44,13 +42,19 @@ pub(crate) enum UserCommand {
         /// Address of record: user@domain
         aor: String,
     },
-    /// Add users from a file
+    /// Add the users in a file, all or none
+    ///
+    /// Their passwords may have any length. The weak ones are counted.
     Import {
-        /// File with one user per line: user@domain,password or user@domain,password,tenant
+        /// CSV or XLSX file with the columns user,password,tenant, or Kamailio's subscriber table, or - for
+        /// standard input
         file: PathBuf,
         /// Replace existing users
         #[arg(long)]
         replace: bool,
+        /// Show what would change, without changing it
+        #[arg(long)]
+        dry_run: bool,
     },
 }
 
@@ -103,7 +107,9 @@ pub(crate) fn run(
         UserCommand::Resume { aor } => {
             target.perform(api::resume_user(aor), &format!("user {aor} is active"), output)?;
         }
-        UserCommand::Import { file, replace } => import(target, file, *replace, output)?,
+        UserCommand::Import { file, replace, dry_run } => {
+            import(target, file, UserImportQuery { replace: *replace, dry_run: *dry_run, yes: false }, output)?;
+        }
     }
     Ok(())
 }
@@ -160,7 +166,7 @@ fn read_file(path: &Path) -> Result<String, CliError> {
 fn read_bounded(source: impl Read) -> std::io::Result<String> {
     let mut text = String::new();
     if source.take(MAX_FILE + 1).read_to_string(&mut text)? as u64 > MAX_FILE {
-        let cause = format!("it exceeds the limit of {MAX_FILE} bytes; split it");
+        let cause = format!("it exceeds the limit of {MAX_FILE} bytes");
         return Err(std::io::Error::other(cause));
     }
     Ok(text)
@@ -174,126 +180,17 @@ fn generate() -> Result<String, CliError> {
     Ok(bytes.iter().map(|byte| char::from(alphabet[usize::from(byte & 31)])).collect())
 }
 
-/// Imports lines of the form `user@domain,password[,tenant]`. All lines are validated first. The
-/// import is not atomic: users that were saved before a failure remain.
-fn import(
-    target: &ClusterTarget,
-    file: &Path,
-    replace: bool,
-    output: &mut Console,
-) -> Result<(), CliError> {
-    let text = read_file(file)?;
-    let mut users = Vec::new();
-    let mut lines = BTreeMap::new();
-    for (number, line) in (1..).zip(text.trim_start_matches('\u{feff}').lines()) {
-        let line = line.trim_end_matches('\r');
-        if line.is_empty() || line.starts_with('#') || (number == 1 && line.starts_with("aor,")) {
-            continue;
-        }
-        let mut fields = line.split(',');
-        let (Some(aor), Some(password), tenant, None) =
-            (fields.next(), fields.next(), fields.next(), fields.next())
-        else {
-            return Err(CliError::Line { path: file.to_owned(), line: number });
-        };
-        let aor = read_aor(aor)?;
-        let tenant = tenant.filter(|tenant| !tenant.is_empty()).map(str::to_owned);
-        if let Some(first) = lines.insert(aor.clone(), number) {
-            let path = file.to_owned();
-            let aor = aor.to_string();
-            return Err(CliError::DuplicateUser { path, aor, line: number, first });
-        }
-        let user = UserBody { tenant, replace, ..hashed(&aor, password)? };
-        users.push((aor, user));
+fn import(target: &ClusterTarget, file: &Path, query: UserImportQuery, output: &mut Console) -> Result<(), CliError> {
+    let file = deck::read(file, MAX_USER_FILE_BYTES)?;
+    let client = target.client()?.with_timeout(TRANSFER_TIMEOUT);
+    let request = |yes, _| api::import_users(&UserImportQuery { yes, ..query }).csv(file.clone());
+    let response = target.send_confirmed(&client, output, request)?;
+    let Some(view) = target.view(&response, output)? else { return Ok(()) };
+    for warning in &view.warnings {
+        output.error(&format!("warning: {warning}"));
     }
-    let client = target.client()?;
-    if replace && !target.yes {
-        let mut existing = 0;
-        let mut moved = 0;
-        let show = |aor: &Aor, _: &UserBody| client.fetch(api::show_user(aor.as_str()));
-        let shown = users.chunks(CONCURRENT_REQUESTS).flat_map(|batch| concurrently(batch, show));
-        for ((_, user), old) in users.iter().zip(shown) {
-            match old {
-                Ok(old) => {
-                    existing += 1;
-                    moved +=
-                        usize::from(user.tenant.as_deref().is_some_and(|new| new != &*old.tenant));
-                }
-                Err(error) if error.is_not_found() => {}
-                Err(error) => return Err(error.into()),
-            }
-        }
-        if existing > 0 {
-            let moves = (moved > 0).then(|| format!(", and move {moved} to another tenant"));
-            let moves = moves.unwrap_or_default();
-            let question = format!("Replace the passwords of {existing} existing users{moves}?");
-            target.confirm(&question, output)?;
-        }
-    }
-    save(&client, &users, &lines, output)?;
-    output.line(&format!("{} imported", counted(users.len(), "user")))?;
-    Ok(())
+    print_import(&view.understood, &view.summary(), query.dry_run.then_some(&view.effects), output)
 }
 
-/// Saves users in batches, and stops after the first batch with a failure. All users before the line
-/// that it then names have been saved.
-fn save(
-    client: &Client,
-    users: &[(Aor, UserBody)],
-    lines: &BTreeMap<Aor, usize>,
-    output: &mut Console,
-) -> Result<(), CliError> {
-    let put = |aor: &Aor, user: &UserBody| client.send(api::put_user(aor.as_str(), user));
-    let mut saved = 0;
-    for batch in users.chunks(CONCURRENT_REQUESTS) {
-        let results = concurrently(batch, put);
-        saved += results.iter().filter(|result| result.is_ok()).count();
-        for ((aor, _), result) in batch.iter().zip(results) {
-            result.inspect_err(|_| {
-                let line = lines[aor];
-                let total = counted(users.len(), "user");
-                output.note(&format!(
-                    "the import stopped at line {line} ({aor}), after saving {saved} of {total}, \
-                     including all before that line"
-                ));
-            })?;
-        }
-    }
-    Ok(())
-}
-
-/// Sends one request for each user at the same time, and returns the results in order. A request that
-/// exceeds a quota is repeated.
-fn concurrently<T: Send>(
-    users: &[(Aor, UserBody)],
-    send: impl Fn(&Aor, &UserBody) -> Result<T, ClientError> + Sync,
-) -> Vec<Result<T, ClientError>> {
-    let send_patiently = |aor: &Aor, user: &UserBody| {
-        for _ in 0..MAX_RETRIES {
-            match send(aor, user) {
-                Err(error) if error.status() == Some(429) => crate::repeat::pause(RETRY_AFTER),
-                result => return result,
-            }
-        }
-        send(aor, user)
-    };
-    thread::scope(|scope| {
-        let threads: Vec<_> = users
-            .iter()
-            .map(|(aor, user)| scope.spawn(move || send_patiently(aor, user)))
-            .collect();
-        let joined = threads.into_iter().map(thread::ScopedJoinHandle::join);
-        joined
-            .map(|result| result.unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
-            .collect()
-    })
-}
-
-/// An idle node lets any token have this many requests in progress.
-const CONCURRENT_REQUESTS: usize = 12;
-
-const MAX_RETRIES: usize = 10;
-const RETRY_AFTER: Duration = Duration::from_secs(1);
-
-/// Maximum number of bytes read from a password or import file.
-const MAX_FILE: u64 = 64 << 20;
+/// Maximum number of bytes read from a password file.
+const MAX_FILE: u64 = 1 << 20;

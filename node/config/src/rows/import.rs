@@ -7,27 +7,17 @@ use std::collections::HashMap;
 use std::path::PathBuf;
 
 use holdline_model::Name;
-use toml::Value;
+use holdline_model::tenant::{MAX_ROW_BYTES, MAX_TENANTS};
+use holdline_table::{Sheet, TableError, is_workbook};
 use toml::de::DeTable;
 
-use crate::edit::ConfigSection;
-use crate::error::{ConfigError, InvalidValue, LocatedError, invalid, see_reference, suggest};
-use crate::reader::{ConfigKey, MAX_ERRORS, ty};
+use crate::error::{ConfigError, InvalidValue, LocatedError, invalid, see_reference};
+use crate::reader::{MAX_ERRORS, ty};
 use crate::shared::profile::{tables, text};
 use crate::shared::row::OWNED_SECTIONS;
 
 /// The file name that error messages use for an import.
 const IMPORT: &str = "import";
-
-/// The sections of a row, in the order in which a line of CSV is written.
-const SECTIONS: [ConfigSection; 6] = [
-    ConfigSection::Tenant,
-    ConfigSection::Trunk,
-    ConfigSection::Domain,
-    ConfigSection::Application,
-    ConfigSection::Webhook,
-    ConfigSection::Barring,
-];
 
 /// The text of one row of an import. It is not validated yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -61,45 +51,65 @@ impl ImportedRow {
     }
 }
 
-/// Returns the rows of an import in the order of the file. It is either TOML with the tables of rows in
-/// any order, or CSV whose header has the dotted keys, such as `name,profile,trunk.name,trunk.address`.
+/// The rows of an import, in the order of the file.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ImportedRows {
+    pub rows: Vec<ImportedRow>,
+    /// For a table, how it was read, and its first lines.
+    pub understood: Vec<String>,
+}
+
+/// Reads either TOML with the tables of rows in any order, or a CSV or XLSX table whose header has the
+/// dotted keys, such as `name,profile,trunk.name,trunk.address`.
 ///
 /// # Errors
-/// The file is malformed or has no tenant. Each error names its line.
-pub fn split(file: &str) -> Result<Vec<ImportedRow>, ConfigError> {
-    let file = file.trim_prefix('\u{feff}');
-    let first = file.trim_start().lines().next().unwrap_or_default();
-    let is_toml = first.is_empty() || first.starts_with(['[', '#']) || first.contains('=');
-    let mut import = Import { is_csv: !is_toml, ..Import::default() };
-    if is_toml {
-        import.read_toml(file);
-    } else {
-        let delimiter = b",;\t".iter().copied().find(|byte| first.as_bytes().contains(byte));
-        import.read_csv(file, delimiter.unwrap_or(b','));
+/// The file is malformed, has no tenant, or has too many. Each error names its line.
+pub fn split(file: &[u8]) -> Result<ImportedRows, ConfigError> {
+    let unreadable = |error: TableError| ConfigError::Conflict(format!("{IMPORT}: {error}"));
+    let sheet = (!is_workbook(file)).then(|| Sheet::of_text(file)).transpose().map_err(unreadable)?;
+    let toml = sheet.filter(|sheet| {
+        let first = sheet.text.lines().map(str::trim).find(|line| !line.is_empty() && !line.starts_with('#'));
+        first.is_none_or(|first| first.starts_with('[') || first.contains(" = "))
+    });
+    let mut import = Import { is_csv: toml.is_none(), ..Import::default() };
+    match toml {
+        Some(sheet) => {
+            let tenants = sheet.text.lines().filter(|line| line.trim_start().starts_with("[[tenant]]"));
+            (tenants.count() <= MAX_TENANTS).ok_or_else(too_many)?;
+            import.read_toml(&sheet.text);
+        }
+        None => import.read_sheet(file).map_err(unreadable)?,
     }
     import.finish()
 }
 
+fn too_many() -> ConfigError {
+    ConfigError::Conflict(format!("{IMPORT}: the file has more than {MAX_TENANTS} tenants, which is the limit of a cluster"))
+}
+
 #[derive(Default)]
-struct Import {
+pub(super) struct Import {
     is_csv: bool,
+    pub(super) understood: Vec<String>,
     /// The `line` of a row is 0 until its tenant has been defined.
     rows: Vec<ImportedRow>,
     positions: HashMap<Name, usize>,
     errors: Vec<LocatedError>,
 }
 
-/// A column of CSV.
-struct Column {
-    section: ConfigSection,
-    /// The dotted key within the section.
-    path: String,
-    key: &'static ConfigKey,
-}
-
 impl Import {
-    fn finish(mut self) -> Result<Vec<ImportedRow>, ConfigError> {
+    /// Returns whether reading on would be in vain.
+    pub(super) const fn is_over(&self) -> bool {
+        self.errors.len() >= MAX_ERRORS || self.rows.len() > MAX_TENANTS
+    }
+
+    pub(super) fn row(&self, tenant: &Name) -> Option<&ImportedRow> {
+        self.rows.get(*self.positions.get(tenant)?)
+    }
+
+    fn finish(mut self) -> Result<ImportedRows, ConfigError> {
         let rows = std::mem::take(&mut self.rows);
+        (rows.len() <= MAX_TENANTS).ok_or_else(too_many)?;
         // A tenant may be missing only because its table is malformed.
         if self.errors.is_empty() {
             for row in rows.iter().filter(|row| row.line == 0) {
@@ -111,10 +121,10 @@ impl Import {
         if !self.errors.is_empty() {
             return Err(ConfigError::Invalid(self.errors));
         }
-        if rows.is_empty() { Err(ConfigError::Empty(IMPORT.into())) } else { Ok(rows) }
+        if rows.is_empty() { Err(ConfigError::Empty(IMPORT.into())) } else { Ok(ImportedRows { rows, understood: self.understood }) }
     }
 
-    fn error(&mut self, line: usize, error: InvalidValue) {
+    pub(super) fn error(&mut self, line: usize, error: InvalidValue) {
         if self.errors.len() < MAX_ERRORS {
             let path = PathBuf::from(IMPORT);
             let key = String::new();
@@ -123,7 +133,7 @@ impl Import {
     }
 
     /// Appends a table to a tenant's row, and returns the row. `line` is the table's first.
-    fn append(&mut self, tenant: &Name, table: &str, line: usize) -> Option<&mut ImportedRow> {
+    pub(super) fn append(&mut self, tenant: &Name, table: &str, line: usize) -> Option<&mut ImportedRow> {
         let position = *self.positions.entry(tenant.clone()).or_insert(self.rows.len());
         if position == self.rows.len() {
             self.rows.push(ImportedRow {
@@ -171,8 +181,13 @@ impl Import {
 
     /// Reads one top-level table with its subtables, which starts at `line`.
     fn read_table(&mut self, table: &str, line: usize) {
-        if table.is_empty() {
+        if table.is_empty() || self.is_over() {
             return;
+        }
+        // The syntax tree takes many times the size of its text.
+        if table.len() > 2 * MAX_ROW_BYTES {
+            let problem = format!("this table is larger than a row may be, which is {MAX_ROW_BYTES} bytes");
+            return self.error(line, invalid(problem, "start each table with a [[header]], or shorten it"));
         }
         let root = match DeTable::parse(table) {
             Ok(root) => root.into_inner(),
@@ -195,86 +210,6 @@ impl Import {
         }
     }
 
-    fn read_csv(&mut self, file: &str, delimiter: u8) {
-        let mut builder = csv::ReaderBuilder::new();
-        builder.delimiter(delimiter).has_headers(false).flexible(true).trim(csv::Trim::All);
-        let mut reader = builder.from_reader(file.as_bytes());
-        let mut columns = Vec::new();
-        let mut line = 1;
-        let mut counted = 0;
-        for record in reader.records() {
-            let record = match record {
-                Ok(record) => record,
-                Err(error) => return self.error(line, invalid(error, "correct the CSV")),
-            };
-            // The position of a record precedes the line breaks that the parser skips.
-            let start = record.position().map_or(counted, |position| position.byte() as usize);
-            let rest = file.get(start..).unwrap_or_default().trim_start_matches(['\r', '\n']);
-            let start = file.len() - rest.len();
-            line += file.get(counted..start).unwrap_or_default().matches('\n').count();
-            counted = start;
-            if record.iter().all(str::is_empty) {
-                continue;
-            }
-            // The parser lets a quote that is not closed run over the following lines.
-            let is_row = |text: &str| text.split(char::from(delimiter)).count() >= record.len();
-            if record.iter().flat_map(|cell| cell.lines().skip(1)).any(is_row) {
-                let problem =
-                    "a quote is not closed, so the following lines became part of a value";
-                return self.error(line, invalid(problem, "close or remove it"));
-            }
-            if columns.is_empty() {
-                match read_header(&record) {
-                    Ok(header) => columns = header,
-                    Err(error) => return self.error(line, error),
-                }
-            } else if let Err(error) = self.read_record(&columns, &record, line) {
-                self.error(line, error);
-            }
-        }
-    }
-
-    fn read_record(
-        &mut self,
-        columns: &[Column],
-        record: &csv::StringRecord,
-        line: usize,
-    ) -> Result<(), InvalidValue> {
-        if record.len() != columns.len() {
-            let problem =
-                format!("the line has {} fields, and the header {}", record.len(), columns.len());
-            return Err(invalid(problem, "put a value that contains the separator in quotes"));
-        }
-        let cells = || columns.iter().zip(record.iter()).filter(|(_, cell)| !cell.is_empty());
-        let name = cells().find(|(column, _)| column.is_tenant_name());
-        let (_, name) = name.ok_or_else(|| invalid("the line has no name", "name its tenant"))?;
-        let tenant = ty::parse_name(name)?;
-        for section in SECTIONS {
-            let own = || cells().filter(move |(column, _)| column.section == section);
-            let mut keys: Vec<String> = own().map(|(column, cell)| column.assign(cell)).collect();
-            if keys.is_empty() {
-                continue;
-            }
-            let known = self.positions.get(&tenant).and_then(|position| self.rows.get(*position));
-            if let Some(row) = known.filter(|_| section == ConfigSection::Tenant) {
-                check_repeated(row, &keys)?;
-                continue;
-            }
-            if let Some(key) = section.owner_key()
-                && !own().any(|(column, _)| column.path == key)
-            {
-                keys.push(match section {
-                    ConfigSection::Barring => format!("{key} = [\"{tenant}\"]\n"),
-                    _ => format!("{key} = \"{tenant}\"\n"),
-                });
-            }
-            let table = format!("[[{}]]\n{}", section.header(), keys.concat());
-            if let Some(row) = self.append(&tenant, &table, line).filter(|row| row.line == 0) {
-                row.line = line;
-            }
-        }
-        Ok(())
-    }
 }
 
 /// Returns whether a line, without its indentation, is `[[section]]`.
@@ -334,65 +269,3 @@ fn owner_of(table: &str, root: &DeTable<'_>) -> Result<(Name, bool), InvalidValu
     Ok((ty::parse_name(name)?, section == "tenant"))
 }
 
-fn read_header(record: &csv::StringRecord) -> Result<Vec<Column>, InvalidValue> {
-    let mut columns: Vec<Column> = Vec::new();
-    for heading in record {
-        let column = Column::new(heading)?;
-        if columns.iter().any(|other| other.section == column.section && other.path == column.path)
-        {
-            return Err(invalid(format!("the column {heading:?} appears twice"), "remove one"));
-        }
-        columns.push(column);
-    }
-    if !columns.iter().any(Column::is_tenant_name) {
-        return Err(invalid("there is no column \"name\"", "add it, with the tenants' names"));
-    }
-    Ok(columns)
-}
-
-/// Checks that a further line of a tenant repeats the tenant's keys, or leaves them empty.
-fn check_repeated(row: &ImportedRow, keys: &[String]) -> Result<(), InvalidValue> {
-    // The tenant's table is the first of its row.
-    let table = row.text.split("\n[[").next().unwrap_or_default();
-    let Some(other) = keys.iter().find(|key| !table.contains(&format!("\n{key}"))) else {
-        return Ok(());
-    };
-    let key = other.split(' ').next().unwrap_or_default();
-    let problem = format!("tenant \"{}\" has another {key} in line {}", row.tenant, row.line);
-    Err(invalid(problem, "set a tenant's own columns in its first line"))
-}
-
-impl Column {
-    fn new(heading: &str) -> Result<Self, InvalidValue> {
-        let prefixed = heading.split_once('.').and_then(|(header, path)| {
-            Some((SECTIONS.into_iter().find(|section| section.header() == header)?, path))
-        });
-        let (section, path) = prefixed.unwrap_or((ConfigSection::Tenant, heading));
-        if let Some(key) = ConfigKey::find(section.keys(), path) {
-            return Ok(Self { section, path: path.to_owned(), key });
-        }
-        let headings = SECTIONS.into_iter().flat_map(|section| {
-            section.keys().iter().map(move |key| match section {
-                ConfigSection::Tenant => key.name.to_owned(),
-                _ => format!("{}.{}", section.header(), key.name),
-            })
-        });
-        let headings: Vec<String> = headings.collect();
-        let heading: String = heading.chars().take(crate::edit::MAX_COMPARED_CHARS).collect();
-        let otherwise = "remove it, or use a key such as profile, channels or trunk.address";
-        let fix = suggest(&heading, headings.iter().map(String::as_str), otherwise);
-        Err(invalid(format!("unknown column {heading:?}"), fix))
-    }
-
-    fn is_tenant_name(&self) -> bool {
-        self.section == ConfigSection::Tenant && self.path == "name"
-    }
-
-    /// Returns the line of TOML for a cell. Other values than strings are written as on the command line.
-    fn assign(&self, cell: &str) -> String {
-        let is_string = !self.key.is_list && !self.key.is_literal && self.key.keys.is_empty();
-        let value =
-            if is_string { Value::from(cell) } else { self.section.read_value(&self.path, cell) };
-        format!("{} = {value}\n", self.path)
-    }
-}

@@ -93,13 +93,17 @@ fn edit(section: ConfigSection, line: &str) -> ConfigEdit {
     ConfigEdit { section, name, change }
 }
 
+fn split(file: &str) -> Result<Vec<rows::ImportedRow>, crate::ConfigError> {
+    rows::split(file.as_bytes()).map(|imported| imported.rows)
+}
+
 /// Returns the first error of an import, whether splitting or validating finds it.
 fn import_error(file: &str) -> String {
     let document = document(DOCUMENT);
     let invalid = |row: &rows::ImportedRow| {
         TenantRow::parse(&row.text, &document).err().map(|error| row.locate(error))
     };
-    match rows::split(file) {
+    match split(file) {
         Ok(rows) => rows.iter().find_map(invalid).expect(file).to_string(),
         Err(error) => error.to_string(),
     }
@@ -195,7 +199,7 @@ fn a_row_is_rejected_with_the_key_and_the_cause() {
     for (keys, expected) in
         [("tls_ca = '/ca.pem'", "import:10:10: trunk.tls_ca"), ("media = 'direct'", "import:7:1: ")]
     {
-        let row = rows::split(&in_trunk(keys)).unwrap().remove(0);
+        let row = split(&in_trunk(keys)).unwrap().remove(0);
         let error = TenantRow::parse(&row.text, &document(DOCUMENT)).unwrap_err();
         let error = row.locate(error).to_string();
         assert!(error.contains(expected), "{expected}: {error}");
@@ -386,7 +390,7 @@ fn a_profile_or_deck_that_the_document_uses_cannot_be_removed() {
 fn an_import_is_split_by_tenant_in_any_order() {
     let beta = "[[trunk]]\nname = 'shop'\ntenant = 'beta'\naddress = '192.0.2.2'\n[trunk.inbound]\nuser_phone = true\n";
     let tenant = "[[tenant]]\nname = 'beta'\ndescription = '''\n[[trunk]]\n'''\n";
-    let rows = rows::split(&format!("# all\n{beta}\n# Acme\n{ACME}\n{tenant}")).unwrap();
+    let rows = split(&format!("# all\n{beta}\n# Acme\n{ACME}\n{tenant}")).unwrap();
     let texts: Vec<_> =
         rows.iter().map(|row| (row.tenant.as_str(), row.line, row.text.clone())).collect();
     assert_eq!(texts, [("beta", 31, format!("{beta}\n{tenant}")), ("acme", 10, ACME.to_owned())]);
@@ -396,12 +400,12 @@ fn an_import_is_split_by_tenant_in_any_order() {
 fn a_tenant_repeats_in_csv_for_further_trunks() {
     let file = "\u{feff}name;profile;description;channels;trunk.name;trunk.address;trunk.codecs\r\n\
         acme;small;\"[1]\";20;office;192.0.2.1;PCMA,PCMU\r\n\r\nbeta;;;;;;\r\nacme;small;;;shop;192.0.2.2;\r\n";
-    let rows = rows::split(file).unwrap();
+    let rows = split(file).unwrap();
     assert_eq!(rows.iter().map(|row| row.line).collect::<Vec<_>>(), [2, 4]);
     let acme = parse(&rows[0].text).unwrap().row.resources;
     assert_eq!((acme.tenants[0].description.as_str(), acme.trunks.len()), ("[1]", 2));
     assert_eq!(acme.trunks[0].policy.media.codecs, ["PCMA", "PCMU"]);
-    assert_eq!(rows::split(&rows[0].text).unwrap()[0].text, rows[0].text);
+    assert_eq!(split(&rows[0].text).unwrap()[0].text, rows[0].text);
 }
 
 #[test]
@@ -420,8 +424,10 @@ fn an_error_in_an_import_names_the_line_of_the_file() {
         ("name,chanels\n".to_owned(), "import:1:1: unknown column \"chanels\"; did you mean"),
         ("name,cps\r\na,1\r\n\r\nb,many\r\n".to_owned(), "import:4:1: tenant.cps"),
         ("name,cps\na,1\na,2\n".to_owned(), "import:3:1: tenant \"a\" has another cps in line 2"),
-        ("name,cps\na\n".to_owned(), "import:2:1: the line has 1 fields"),
-        ("name,description\na,\"x\nb,y\n".to_owned(), "import:2:1: a quote is not closed"),
+        ("name,cps\na,1,2\n".to_owned(), "line 2: the row has more cells"),
+        ("name,Max Spend\na,1\n".to_owned(), "unknown column \"Max Spend\""),
+        ("name,Blocked\na,no\nb,yes\n".to_owned(), "line 3, column \"Blocked\""),
+        ("name,description\na,\"x\nb,y\n".to_owned(), "line 2: a quote is not closed"),
         ("name,cps\n".to_owned(), "is empty"),
     ] {
         let error = import_error(&file);
@@ -434,7 +440,7 @@ fn fuzzed_imports_cause_no_panic() {
     let document = load_cluster(DOCUMENT).unwrap().0;
     let csv = "name,profile,trunk.name,trunk.address\nacme,small,office,\"192.0.2.1:5060\"\n";
     holdline_fuzz::text(&[ACME, csv], 300, |file| {
-        let Ok(rows) = rows::split(file) else { return false };
+        let Ok(rows) = split(file) else { return false };
         for row in rows {
             _ = TenantRow::parse(&row.text, &document)
                 .map_err(|error| row.locate(error).to_string());

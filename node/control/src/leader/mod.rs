@@ -37,6 +37,7 @@ mod rejected_moves;
 pub(crate) mod replica_checks;
 mod streams;
 mod tenants;
+mod users;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -141,6 +142,7 @@ async fn do_chores(leader_loop: &LeaderLoop) {
                 leader_loop.collect_rates().await;
                 leader_loop.collect_numbers().await;
                 leader_loop.collect_imports().await;
+                leader_loop.collect_users().await;
                 leader_loop.expire_events().await;
                 leader_loop.expire_conferences().await;
             }

@@ -203,6 +203,8 @@ pub struct ConfigOutcome {
     pub effects: Vec<String>,
     /// Settings that are valid but probably unintended. A partial change has only the new ones.
     pub warnings: Vec<String>,
+    /// For an import of rows, how its file was read.
+    pub understood: Vec<String>,
     /// For a bulk change of rows, the names of all tenants by what becomes of them, such as `added`.
     pub tenants: BTreeMap<&'static str, Vec<Name>>,
     /// The deadline for confirming the version, if it needs confirmation.

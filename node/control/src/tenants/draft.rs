@@ -18,6 +18,9 @@ use holdline_model::{Name, counted};
 use holdline_switch::active_config::ActiveConfig;
 use parking_lot::Mutex;
 
+use holdline_model::tenant::MAX_TENANTS;
+use holdline_replica::Progress;
+
 use super::{NewRows, TenantChange};
 use crate::active_config::requirements::NodeSetup;
 use crate::error::ClusterApiError;
@@ -53,6 +56,8 @@ pub(super) struct Draft {
     /// What is valid in the new texts, but probably not meant.
     doubts: Vec<String>,
     warnings: Vec<String>,
+    /// How the file of an import was read.
+    understood: Vec<String>,
     /// The last successful check of a draft with more than [`MAX_EDITS`] rows.
     checked: Mutex<Option<Checked>>,
 }
@@ -105,6 +110,7 @@ pub(super) struct Drafter<'a> {
     context: &'a PlanContext,
     setup: NodeSetup<'a>,
     cipher: SecretCipher,
+    progress: &'a Progress,
     draft: Draft,
 }
 
@@ -113,6 +119,7 @@ impl<'a> Drafter<'a> {
         change: &TenantChange,
         context: &'a PlanContext,
         has_dns: bool,
+        progress: &'a Progress,
     ) -> Result<Draft, ClusterApiError> {
         // The initial configuration could otherwise conflict with the rows, and stop the nodes.
         if context.active.newest == 0 {
@@ -128,6 +135,7 @@ impl<'a> Drafter<'a> {
             removals: Vec::new(),
             doubts: Vec::new(),
             warnings: Vec::new(),
+            understood: Vec::new(),
             checked: Mutex::new(None),
         };
         if draft.is_bulk {
@@ -222,12 +230,20 @@ impl<'a> Drafter<'a> {
         Ok(())
     }
 
-    fn import(&mut self, file: &str, replace: bool) -> Result<(), ClusterApiError> {
+    fn import(&mut self, file: &[u8], replace: bool) -> Result<(), ClusterApiError> {
         let history = self.context.history();
         let document =
             self.cipher.decrypt(history.text(history.current())?).map_err(PlanError::from)?;
         let mut errors = Vec::new();
-        for row in rows::split(file).map_err(PlanError::from)? {
+        let imported = rows::split(file).map_err(PlanError::from)?;
+        let added = imported.rows.iter().filter(|row| self.stored(&row.tenant).is_none()).count();
+        if added > 0 && self.context.active.tenants.row_count() + added > MAX_TENANTS {
+            return Err(conflict(format!("{added} more tenants would exceed the limit of {MAX_TENANTS}")));
+        }
+        self.draft.understood = imported.understood;
+        let count = imported.rows.len();
+        for (position, row) in imported.rows.into_iter().enumerate() {
+            self.progress.set("checking the tenants", position, count);
             if let Err(error) = self.import_row(&row, &document, replace) {
                 errors.push(row.locate(error).to_string());
             }
@@ -407,6 +423,7 @@ impl Draft {
             tenants,
             effects,
             warnings,
+            understood: self.understood.clone(),
             ..ConfigOutcome::default()
         })
     }

@@ -27,15 +27,15 @@ use crate::error::ClusterApiError;
 use crate::peers::Peers;
 use crate::plan::{ConfigOutcome, PlanContext};
 use crate::queries::AwaitTenants;
-use crate::staging::stage_chunk;
+use crate::staging::{DiscardOnDrop, stage_chunk};
 
 /// What a change does to the rows.
 #[derive(Clone, Debug)]
 pub enum NewRows {
     /// Adds, changes or removes one resource in the row of a tenant. Removing the tenant removes the row.
     Edited { tenant: Name, edit: ConfigEdit },
-    /// Creates the tenants in a TOML or CSV file. With `replace`, it may also replace existing ones.
-    Imported { file: String, replace: bool },
+    /// Creates the tenants in a TOML, CSV or XLSX file. With `replace`, it may also replace existing ones.
+    Imported { file: Vec<u8>, replace: bool },
     /// Removes these rows.
     Removed(Vec<Name>),
 }
@@ -159,8 +159,9 @@ impl Tenants {
         let checked = basis(&context.active);
         let request = Arc::clone(change);
         let has_dns = self.has_dns;
+        let progress = self.replica.progress.clone();
         let planned = self.run(change.is_bulk(), move || {
-            let draft = Drafter::draft(&request, &context, has_dns)?;
+            let draft = Drafter::draft(&request, &context, has_dns, &progress)?;
             let outcome = draft.plan(&context)?;
             if request.dry_run || draft.is_empty() {
                 return Ok((outcome, None));
@@ -174,14 +175,12 @@ impl Tenants {
         });
         let (mut outcome, to_commit) = planned.await?;
         let Some((chunks, draft)) = to_commit else { return Ok(Some(outcome)) };
-        let delivery = self.stage(chunks).await?;
+        let (delivery, _discard) = self.stage(chunks).await?;
+        self.replica.progress.set("activating", 0, 0);
         let committed = self.commit(&draft, &delivery, checked).await;
         // Freeing the rows of an import takes long.
         self.replica.run(move |_| drop(draft)).await?;
-        let Ok(Some(revision)) = committed else {
-            self.discard(&delivery).await;
-            return committed.map(|_| None);
-        };
+        let Some(revision) = committed? else { return Ok(None) };
         outcome.version = match delivery {
             Delivery::Direct(_) => revision,
             Delivery::Staged { .. } => self.finish_import().await?,
@@ -203,34 +202,20 @@ impl Tenants {
         }
     }
 
-    /// Stages the chunks, unless there is only one.
-    async fn stage(&self, chunks: Vec<Vec<TenantEdit>>) -> Result<Delivery, ClusterApiError> {
+    /// Stages the chunks, unless there is only one. The guard removes them, unless they are committed.
+    async fn stage(&self, chunks: Vec<Vec<TenantEdit>>) -> Result<(Delivery, Option<DiscardOnDrop>), ClusterApiError> {
         if chunks.len() <= 1 {
-            return Ok(Delivery::Direct(chunks.into_iter().flatten().collect()));
+            return Ok((Delivery::Direct(chunks.into_iter().flatten().collect()), None));
         }
         let change = getrandom::u64().map_err(|_| ReplicaError::Overloaded)?;
+        let discard = DiscardOnDrop::new(&self.replica, command(TenantCommand::Discard { change }));
         let count = u32::try_from(chunks.len()).unwrap_or(u32::MAX);
-        let delivery = Delivery::Staged { change, chunks: count };
         for (edits, index) in chunks.into_iter().zip(0..) {
-            let at = self.replica.clock.now();
-            let stage = command(TenantCommand::Stage { change, index, edits, at });
-            match stage_chunk(&self.replica, &stage).await {
-                Ok(pause) => sleep(pause).await,
-                Err(error) => {
-                    self.discard(&delivery).await;
-                    return Err(error.into());
-                }
-            }
+            self.replica.progress.set("replicating", index as usize, count as usize);
+            let stage = TenantCommand::Stage { change, index, edits, at: self.replica.clock.now() };
+            sleep(stage_chunk(&self.replica, &command(stage)).await?).await;
         }
-        Ok(delivery)
-    }
-
-    /// Removes staged chunks, unless they were committed after all.
-    async fn discard(&self, delivery: &Delivery) {
-        if let Delivery::Staged { change, .. } = *delivery {
-            // If this fails, the leader discards them later.
-            let _ = self.replica.commit(&command(TenantCommand::Discard { change })).await;
-        }
+        Ok((Delivery::Staged { change, chunks: count }, Some(discard)))
     }
 
     /// Commits a draft, and returns the revision of its first entry. It checks the draft again whenever

@@ -1,12 +1,14 @@
 //! Collects rates in file order and builds a [`RateTable`] from them.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 
+use holdline_table::PREVIEW_ROWS;
 use holdline_types::Millis;
 
 use super::previous::Succession;
 use super::variants::Spread;
-use super::{ImportError, ImportReport, RowError, RowProblem, counted, shortened};
+use super::{ImportError, ImportReport, RowError, RowProblem, counted};
+use crate::layer::Appender;
 use crate::table::RateRow;
 use crate::{DialPrefix, MAX_RATES, Price, RateStatus, RateTable, Tariff, WeekTimes};
 
@@ -14,28 +16,39 @@ use crate::{DialPrefix, MAX_RATES, Price, RateStatus, RateTable, Tariff, WeekTim
 pub(super) struct TableBuilder {
     pub(super) table: RateTable,
     pub(super) spread: Spread,
-    tariffs: HashMap<Tariff, u32>,
-    destinations: HashMap<String, u32>,
+    appender: Appender,
     errors: Vec<RowError>,
     error_count: usize,
 }
 
 impl TableBuilder {
     pub(super) fn add(&mut self, prefixes: &[DialPrefix], tariff: Tariff, name: &str, line: u32) {
-        let table = &mut self.table;
-        let index = |length| u32::try_from(length).unwrap_or(u32::MAX);
-        let tariff = *self.tariffs.entry(tariff).or_insert_with(|| {
-            table.tariffs.push(tariff);
-            index(table.tariffs.len() - 1)
-        });
-        let destination = self.destinations.get(name).copied().unwrap_or_else(|| {
-            let offset = index(table.destinations.len());
-            table.destinations.extend([&shortened(name), "\n"]);
-            self.destinations.insert(name.to_owned(), offset);
-            offset
-        });
-        let row = |&prefix| RateRow { prefix, tariff, destination, parent: 0, line };
-        table.rows.extend(prefixes.iter().map(row));
+        let row = RateRow { line, ..self.appender.row(&mut self.table, tariff, name) };
+        self.table.rows.extend(prefixes.iter().map(|&prefix| RateRow { prefix, ..row }));
+    }
+
+    /// Describes the rates that these lines have for these prefixes. The table must be sorted.
+    pub(super) fn preview(&self, first: &[(u32, DialPrefix, usize)]) -> Vec<String> {
+        let rows = &self.table.rows;
+        let mut lines = Vec::new();
+        for &(line, prefix, count) in first {
+            let own = rows.iter().skip(rows.partition_point(|row| row.prefix < prefix));
+            let own = own.take_while(|row| row.prefix == prefix).filter(|row| row.line == line);
+            lines.extend(own.filter_map(|row| self.table.rate(row)).take(PREVIEW_ROWS).map(|rate| {
+                let more = (count > 1).then(|| format!(" and {} more", count - 1));
+                let name = Some(rate.destination()).filter(|name| !name.is_empty());
+                let dated = |word: &str, at| Some(format!(", {word} {}", crate::export::date(at)?));
+                let dates = [dated("from", rate.tariff.from), dated("until", rate.tariff.until)];
+                format!(
+                    "line {line}: {}{}{}: {rate}{}",
+                    super::outliers::named(prefix),
+                    more.unwrap_or_default(),
+                    name.map(|name| format!(" ({name})")).unwrap_or_default(),
+                    dates.into_iter().flatten().collect::<String>()
+                )
+            }));
+        }
+        lines
     }
 
     pub(super) fn reject(&mut self, error: RowError) {
@@ -170,7 +183,7 @@ impl TableBuilder {
                     .push(format!("{} {what}", counted(count, "prefix keeps", "prefixes keep")));
             }
         }
-        if !kept.rates.is_empty() {
+        if is_merge || !kept.rates.is_empty() {
             self.table.has_jurisdictions |= old.has_jurisdictions;
             self.table.currency = self.table.currency.or(old.currency);
         }

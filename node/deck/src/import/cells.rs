@@ -3,9 +3,9 @@
 use super::{RowProblem, vocabulary};
 use crate::{InvalidPrice, Price};
 
-/// Parses a price such as `0.0042`, `0,0042 €` or `USD 1,234.50`. `mark` is the decimal separator
-/// that most prices in the file use.
-pub(super) fn price(cell: &str, mark: Option<char>) -> Result<Price, RowProblem> {
+/// Parses a price such as `0.0042`, `0,0042 €` or `USD 1,234.50`. The last separator is that of the
+/// decimals.
+pub(super) fn price(cell: &str) -> Result<Price, RowProblem> {
     let number = if has_unit(cell) && vocabulary::currency(cell).is_some() {
         // Strip only the currency, so that the letter O in "$O.5" is still reported as an error.
         let is_unit = |part: &&str| part.len() == 3 && vocabulary::currency(part).is_some();
@@ -20,9 +20,6 @@ pub(super) fn price(cell: &str, mark: Option<char>) -> Result<Price, RowProblem>
         return Ok(number.parse()?);
     };
     let (own, other) = if decimal_mark(number) == Some(',') { (',', '.') } else { ('.', ',') };
-    if mark == Some(other) && fraction.len() == 3 && whole.starts_with(|c| matches!(c, '1'..='9')) {
-        return Err(RowProblem::AmbiguousPrice);
-    }
     if own == '.' && !whole.contains(other) {
         return Ok(number.parse()?);
     }
@@ -33,7 +30,7 @@ pub(super) fn price(cell: &str, mark: Option<char>) -> Result<Price, RowProblem>
 }
 
 pub(super) fn is_decimal(cell: &str) -> bool {
-    cell.contains(['.', ',']) && price(cell, None).is_ok()
+    cell.contains(['.', ',']) && price(cell).is_ok()
 }
 
 pub(super) fn is_blank(cell: &str) -> bool {
@@ -46,13 +43,18 @@ pub(super) fn has_unit(cell: &str) -> bool {
     cell.starts_with(is_other) || cell.ends_with(is_other)
 }
 
+/// Returns whether a price such as `1,250` or `¥1.250` may have a separator for thousands.
+pub(super) fn may_be_grouped(cell: &str) -> bool {
+    holdline_table::may_be_grouped(cell.trim_matches(|c: char| !c.is_ascii_digit()))
+}
+
 pub(super) fn decimal_mark(cell: &str) -> Option<char> {
     cell.chars().rfind(|c| matches!(c, '.' | ','))
 }
 
 /// Parses an increment (`6`, `60s`), or a minimum and an increment (`30/6`, `60+1`, `1-1`), in
 /// seconds.
-pub(super) fn seconds(cell: &str) -> Result<(Option<u16>, u16), RowProblem> {
+pub(crate) fn seconds(cell: &str) -> Result<(Option<u16>, u16), RowProblem> {
     let one = |text: &str| {
         let text = text.trim();
         let (number, unit) = text.split_at(text.bytes().take_while(u8::is_ascii_digit).count());

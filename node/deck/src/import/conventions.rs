@@ -4,10 +4,10 @@
 use holdline_types::{Millis, international};
 
 use super::header::SheetHeader;
-use super::sheet::SheetReader;
+use holdline_table::{Sheet, SheetReader};
 use super::vocabulary::{self, CellWords};
 use super::{ImportError, ImportReport, cells, codes, dates};
-use crate::{Column, Currency, DateOrder, DeckLayout, DeckZone, DialPrefix, ZoneOffset};
+use crate::{Column, Currency, DateOrder, DecimalMark, DeckLayout, DeckZone, DialPrefix, Steps, ZoneOffset};
 
 /// The conventions by which the cells of a file are parsed.
 #[derive(Debug)]
@@ -24,7 +24,8 @@ pub(super) struct Conventions {
     /// The effective date stated above the header, which applies to rows without a date. Empty if
     /// none is stated.
     pub(super) effective: String,
-    pub(super) decimal_mark: char,
+    /// The decimal separator, if it is known, and whether the layout states it.
+    pub(super) decimal_mark: Option<(char, bool)>,
     pub(super) currency: Option<Currency>,
     /// The country code that is prepended to every prefix; may be empty.
     pub(super) country: DialPrefix,
@@ -32,12 +33,9 @@ pub(super) struct Conventions {
     pub(super) hyphens_join: bool,
     /// Whether `205-300` is one NPA-NXX prefix instead of a range.
     pub(super) is_npa_nxx: bool,
-    /// The minimum and increment, in seconds, that are stated above the header.
-    pub(super) steps: Option<(u16, u16)>,
+    /// The minimum and increment, in seconds, of the layout, or that are stated above the header.
+    pub(super) steps: Option<Steps>,
 }
-
-/// The minimum and increment of a rate for which the file states neither.
-pub(super) const DEFAULT_STEPS: (u16, u16) = (60, 60);
 
 /// Evidence collected in a first pass over the rows.
 #[derive(Debug, Default)]
@@ -46,8 +44,9 @@ struct SheetSurvey {
     /// opposite case.
     day_first: usize,
     month_first: usize,
-    /// An example of a date that is valid in both orders.
-    ambiguous: Option<String>,
+    /// The latest date that is valid in both orders, with the later of its two meanings.
+    ambiguous: Option<(Option<Millis>, String)>,
+    /// The numbers of prices with each decimal separator, without those in which it may separate thousands.
     commas: usize,
     points: usize,
     currency: Option<Currency>,
@@ -67,19 +66,25 @@ impl Conventions {
     /// Detects the conventions. Adds each guess to the report, and stores a confirmed date order
     /// and the currency in the report's layout.
     pub(super) fn of(
-        text: &str,
+        sheet: &Sheet<'_>,
         header: &SheetHeader,
+        now: Millis,
         report: &mut ImportReport,
     ) -> Result<Self, ImportError> {
         let rate = header.main_price();
-        let mut survey = SheetSurvey::of(text, header, rate);
+        let mut survey = SheetSurvey::of(&sheet.text, header, rate)?;
         let effective = announced_date(header).unwrap_or_default();
         survey.date(&effective);
         if !effective.is_empty() {
             report.guesses.push(format!("rates without a date are effective from {effective}"));
         }
-        let decimal_mark = if survey.commas > survey.points { ',' } else { '.' };
-        if decimal_mark == ',' {
+        let decimal_mark = match report.layout.decimal {
+            Some(stated) => Some((if stated == DecimalMark::Comma { ',' } else { '.' }, true)),
+            None if survey.commas > survey.points => Some((',', false)),
+            // Where a point separates thousands, a comma does not separate cells.
+            None => (survey.points > 0 || header.delimiter == b',' || sheet.name.is_some()).then_some(('.', false)),
+        };
+        if decimal_mark == Some((',', false)) {
             report.guesses.push("prices use a decimal comma".to_owned());
         }
         let currency = survey.currency(header, rate, report)?;
@@ -95,7 +100,7 @@ impl Conventions {
         let country = country_code.filter(|code| *code > 0).map(|code| code.to_string());
         let country = country.and_then(|code| DialPrefix::of_number(&code)).unwrap_or_default();
         let is_dollars = currency.as_ref().is_some_and(|currency| currency.as_str() == "USD");
-        let dates = survey.date_order(is_american || is_dollars, report);
+        let dates = survey.date_order(is_american || is_dollars, now, report);
         let offset = utc_offset.map(DeckZone::from);
         let given = report.layout.time_zone.clone().or_else(|| offset.clone());
         let first_zone = survey.zone.take().filter(|_| given.is_none());
@@ -130,7 +135,7 @@ impl Conventions {
             country,
             hyphens_join,
             is_npa_nxx,
-            steps: announced_steps(header, report),
+            steps: report.layout.increment.or_else(|| announced_steps(header, report)),
         })
     }
 }
@@ -173,7 +178,7 @@ fn announced_date(header: &SheetHeader) -> Option<String> {
 }
 
 /// Finds a line such as `Billing increment: 30/6` above a header that has no increment column.
-fn announced_steps(header: &SheetHeader, report: &mut ImportReport) -> Option<(u16, u16)> {
+fn announced_steps(header: &SheetHeader, report: &mut ImportReport) -> Option<Steps> {
     let mut steps = None;
     if header.has(Column::Minimum) || header.has(Column::Increment) {
         return steps;
@@ -199,9 +204,9 @@ fn announced_steps(header: &SheetHeader, report: &mut ImportReport) -> Option<(u
     stated.dedup();
     match stated.as_slice() {
         [] => {}
-        [one] => steps = Some(*one),
-        _ => report.warnings.push(
-            "the text above the header names several increments, so none is used: add an increment column"
+        [(minimum, step)] => steps = Some(Steps(*minimum, *step)),
+        _ => report.doubts.push(
+            "the text above the header names several increments: add an increment column, or use --increment"
                 .to_owned(),
         ),
     }
@@ -209,11 +214,11 @@ fn announced_steps(header: &SheetHeader, report: &mut ImportReport) -> Option<(u
 }
 
 impl SheetSurvey {
-    fn of(text: &str, header: &SheetHeader, rate: Column) -> Self {
+    fn of(text: &str, header: &SheetHeader, rate: Column) -> Result<Self, ImportError> {
         let mut survey = Self::default();
         let mut reader = SheetReader::new(text, header.delimiter);
         let mut dates = std::collections::BTreeSet::new();
-        while let Some(row) = reader.next_after(header.line) {
+        while let Some(row) = reader.next_after(header.line)? {
             let prefix = header.cell(row, Column::Prefix);
             let price = header.cell(row, rate);
             // Require a price, so that a footer such as "164000 records" is not counted as a
@@ -231,7 +236,7 @@ impl SheetSurvey {
                 survey.names_have_origins =
                     words.origin() == Some(Column::NonEea) || words.has_pair("from", "eea");
             }
-            let mark = cells::decimal_mark(price);
+            let mark = cells::decimal_mark(price).filter(|_| !cells::may_be_grouped(price));
             survey.commas += usize::from(mark == Some(','));
             survey.points += usize::from(mark == Some('.'));
             if survey.currency.is_none() {
@@ -248,7 +253,7 @@ impl SheetSurvey {
                 }
             }
         }
-        survey
+        Ok(survey)
     }
 
     fn date(&mut self, cell: &str) {
@@ -256,15 +261,15 @@ impl SheetSurvey {
             [Some(_), None] => self.day_first += 1,
             [None, Some(_)] => self.month_first += 1,
             [one, other] if one != other => {
-                self.ambiguous.get_or_insert_with(|| super::shortened(cell));
+                self.ambiguous = self.ambiguous.take().max(Some((one.max(other), super::shortened(cell))));
             }
             _ => {}
         }
     }
 
-    fn date_order(&self, is_american: bool, report: &mut ImportReport) -> DateOrder {
+    fn date_order(&self, is_american: bool, now: Millis, report: &mut ImportReport) -> DateOrder {
         let is_certain = self.day_first + self.month_first > 0;
-        let is_dotted = self.ambiguous.as_ref().is_some_and(|date| date.contains('.'));
+        let is_dotted = self.ambiguous.as_ref().is_some_and(|(_, date)| date.contains('.'));
         let is_month_first =
             if is_certain { self.month_first > self.day_first } else { is_american && !is_dotted };
         let (order, first, other) = match is_month_first {
@@ -276,7 +281,10 @@ impl SheetSurvey {
             _ if is_certain || is_dotted => {
                 report.guesses.push(format!("dates have the {first} first"))
             }
-            (None, Some(date)) => report.warnings.push(format!(
+            (None, Some((later, date))) if *later > Some(now) => report.doubts.push(format!(
+                "{date} is ambiguous, and decides when a price applies: use --dates day_first or --dates month_first"
+            )),
+            (None, Some((_, date))) => report.warnings.push(format!(
                 "{date} is ambiguous and was read with the {first} first: if that is wrong, \
                  use --dates {other}_first"
             )),
@@ -305,7 +313,7 @@ impl SheetSurvey {
         match &found {
             Some(currency) => report.guesses.push(format!("prices are in {currency}")),
             None => report
-                .warnings
+                .doubts
                 .push("the file does not state a currency: use --currency".to_owned()),
         }
         report.layout.currency = found;

@@ -2,30 +2,19 @@
 
 use std::fmt;
 
+use holdline_table::TableError;
+
 use crate::{Column, Currency, DialPrefix, InvalidPrice, MAX_RATES};
 
 /// Why a file was rejected. Nothing is imported from a rejected file.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ImportError {
-    /// The file is neither text nor an XLSX workbook.
-    #[error("cannot read the file, because it is {0}: extract it, or save it as XLSX or CSV")]
-    NotText(&'static str),
-    /// A workbook exceeds a limit.
-    #[error("the workbook has more than {limit} {what}: save the sheet with the rates as CSV")]
-    WorkbookTooLarge {
-        /// What is counted.
-        what: &'static str,
-        /// The limit.
-        limit: usize,
-    },
-    /// The XML of a sheet is invalid.
-    #[error("sheet {sheet:?} is damaged at or after row {row}: open it, and save it again")]
-    DamagedSheet {
-        /// The name of the sheet.
-        sheet: String,
-        /// The last row that was read, counted from 1.
-        row: u32,
-    },
+    /// The file is no table, or exceeds a limit.
+    #[error(transparent)]
+    Table(#[from] TableError),
+    /// Something that decides a price, or whether a call is allowed, would have to be guessed.
+    #[error("{}", .0.join("\n"))]
+    Doubts(Vec<String>),
     /// The layout names a sheet that the workbook does not have.
     #[error("the workbook has no sheet {sheet:?}, only {sheets:?}: choose one with --sheet")]
     UnknownSheet {
@@ -93,9 +82,6 @@ pub enum ImportError {
          many effective dates for one prefix: import a complete deck that is effective now"
     )]
     TooManyKept,
-    /// The client that sent the file has disconnected.
-    #[error("the import was canceled")]
-    Canceled,
     /// The file contains no rates.
     #[error("the file contains no row with a prefix and a price: check that it is a rate deck")]
     Empty,
@@ -120,6 +106,8 @@ pub enum ImportError {
 pub struct RowError {
     /// The line on which the row starts, counted from 1.
     pub line: u32,
+    /// The heading of the offending cell, unless the row as a whole is invalid.
+    pub column: Option<String>,
     /// The offending text, shortened for display.
     pub value: String,
     /// Why it is invalid.
@@ -151,9 +139,11 @@ pub enum RowProblem {
     #[error("the row has no price: add one, or mark the row as blocked")]
     NoPrice,
     #[error(
-        "the separator could mean thousands or decimals: use the same decimal separator as the other prices"
+        "the separator could mean thousands or decimals: say which separates decimals, with --decimal point or --decimal comma"
     )]
     AmbiguousPrice,
+    #[error("neither yes nor no: write one of them, or dismiss the column with --ignore")]
+    Flag,
     #[error("the currency differs from the deck's currency {0}: convert the price")]
     Currency(Currency),
     #[error(
@@ -215,13 +205,19 @@ pub enum RowProblem {
 
 impl RowError {
     pub(super) fn new(line: u32, value: &str, problem: RowProblem) -> Self {
-        Self { line, value: super::shortened(value), problem }
+        Self { line, column: None, value: super::shortened(value), problem }
+    }
+
+    /// Names the column, unless its heading is empty.
+    pub(super) fn in_column(self, heading: &str) -> Self {
+        Self { column: Some(heading.to_owned()).filter(|heading| !heading.is_empty()), ..self }
     }
 }
 
 impl fmt::Display for RowError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "line {}: {:?}: {}", self.line, self.value, self.problem)
+        let column = self.column.as_ref().map(|name| format!(", column {name:?}")).unwrap_or_default();
+        write!(f, "line {}{column}: {:?}: {}", self.line, self.value, self.problem)
     }
 }
 

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use holdline_types::international;
 
 use super::cells::is_decimal;
-use super::sheet::{SheetReader, SheetRow};
+use holdline_table::{Sheet, SheetReader, SheetRow};
 use super::variants::{self, Amount, VariantCell};
 use super::vocabulary::{CellWords, HeadingKind, IRRELEVANT};
 use super::{ImportError, cells, codes, dates, shortened};
@@ -30,6 +30,8 @@ pub(super) struct SheetHeader {
     /// The unused cells that are empty in the first rows, and those that have prices there.
     pub(super) empty: Vec<usize>,
     pub(super) priced: Vec<usize>,
+    /// The cells that the layout says not to read.
+    pub(super) dismissed: Vec<usize>,
     /// The rows above the header.
     pub(super) preamble: Vec<SheetRow>,
 }
@@ -37,15 +39,20 @@ pub(super) struct SheetHeader {
 impl SheetHeader {
     /// Tries each of the first rows with each delimiter, and returns the candidate that maps the
     /// most columns.
-    pub(super) fn find(
-        text: &str,
-        layout: &DeckLayout,
-        delimiters: &[u8],
-    ) -> Result<Self, ImportError> {
-        let text = text.get(..text.floor_char_boundary(SAMPLE_BYTES)).unwrap_or(text);
-        let found = delimiters.iter().filter_map(|mark| Self::with(text, *mark, layout));
-        let header =
-            found.min_by_key(|header| Reverse(header.score())).ok_or(ImportError::Empty)?;
+    pub(super) fn best(sheet: &Sheet<'_>, layout: &DeckLayout) -> Option<Self> {
+        let found = sheet.delimiters().filter_map(|mark| Self::with(&sheet.text, mark, layout));
+        found.min_by_key(|header| Reverse(header.score()))
+    }
+
+    /// Like [`Self::best`], but requires a prefix, a price, and the columns of the layout.
+    pub(super) fn find(sheet: &Sheet<'_>, layout: &DeckLayout) -> Result<Self, ImportError> {
+        let Some(mut header) = Self::best(sheet, layout) else {
+            // The sample lacks a first row that is too long.
+            SheetReader::new(&sheet.text, b',').next_after(0)?;
+            return Err(ImportError::Empty);
+        };
+        // Unlike in CSV, a cell beyond the header of a workbook does not come from a stray delimiter.
+        header.headings.resize(sheet.width.max(header.headings.len()), String::new());
         let headings = (0..header.headings.len()).map(|index| header.name(index)).collect();
         for (column, named) in &layout.columns {
             if let Some(heading) = named.iter().find(|heading| header.index(heading).is_none()) {
@@ -60,9 +67,7 @@ impl SheetHeader {
     }
 
     fn with(text: &str, delimiter: u8, layout: &DeckLayout) -> Option<Self> {
-        let mut reader = SheetReader::new(text, delimiter);
-        let rows = std::iter::from_fn(|| reader.next_after(0).cloned()).take(SAMPLE_ROWS);
-        let rows: Vec<_> = rows.filter(|row| row.record.len() <= MAX_COLUMNS).collect();
+        let rows = SheetReader::sample(text, delimiter);
         let is_rate =
             |row: &SheetRow| row.cells().any(codes::is_code) && row.cells().any(is_decimal);
         let first_rate = rows.iter().position(is_rate).unwrap_or(rows.len());
@@ -76,6 +81,7 @@ impl SheetHeader {
             let mut header = Self { delimiter, line: row.line, ..Self::default() };
             if at != first_rate {
                 header.headings = row.cells().map(shortened).collect();
+                header.dismiss(layout);
                 header.by_headings(rows.get(at + 1..)?);
             } else {
                 // A full-width row above is probably a header with unknown headings. Report that
@@ -86,6 +92,7 @@ impl SheetHeader {
                 }
                 header.line = row.line - 1;
                 header.headings = vec![String::new(); row.record.len()];
+                header.dismiss(layout);
                 header.by_contents(row);
             }
             header.by_layout(layout);
@@ -126,7 +133,7 @@ impl SheetHeader {
         (is_complete, has_headings > 1, self.columns.len(), has_headings)
     }
 
-    fn missing_column(&self) -> Option<Column> {
+    pub(super) fn missing_column(&self) -> Option<Column> {
         let has_rate =
             self.has(Column::Rate) || self.has(Column::Interstate) || has_prices(&self.columns);
         (!self.has(Column::Prefix))
@@ -134,17 +141,26 @@ impl SheetHeader {
             .or((!has_rate).then_some(Column::Rate))
     }
 
+    fn dismiss(&mut self, layout: &DeckLayout) {
+        let ignored = layout.ignore.iter().flat_map(crate::Headings::iter);
+        self.dismissed = ignored.filter_map(|heading| self.index(heading)).collect();
+    }
+
     fn by_headings(&mut self, rows: &[SheetRow]) {
-        let (restricted, taken) = variants::detect(&self.headings, rows);
-        let others = self.headings.iter().enumerate().filter(|(index, _)| !taken.contains(index));
+        let mut headings = self.headings.clone();
+        for index in &self.dismissed {
+            headings.get_mut(*index).map(std::mem::take);
+        }
+        let (restricted, taken) = variants::detect(&headings, rows);
+        let others = headings.iter().enumerate().filter(|(index, _)| !taken.contains(index));
         let kinds = others.filter_map(|(index, heading)| {
             let (kind, rank) =
                 CellWords::of(&heading.replace(['$', '€', '£'], " usd ")).heading()?;
-            Some((Reverse(rank), index, kind))
+            fits(kind, rank, rows.iter().map(|row| row.cell(index))).then_some((Reverse(rank), index, kind))
         });
         let mut kinds: Vec<_> = kinds.collect();
         // Prefer a rate column that contains prices: "Rate Plan" does not.
-        let is_priced = |at| rows.iter().any(|row| cells::price(row.cell(at), None).is_ok());
+        let is_priced = |at| rows.iter().any(|row| cells::price(row.cell(at)).is_ok());
         if has_prices(&restricted) {
             kinds.retain(|(_, index, kind)| {
                 *kind != HeadingKind::Holds(Column::Rate) || is_priced(*index)
@@ -211,7 +227,7 @@ impl SheetHeader {
             cell.chars().all(char::is_alphabetic) && CellWords::of(cell).status().is_some()
         };
         for index in self.unused() {
-            let is_relevant = !CellWords::of(&self.name(index)).has(IRRELEVANT);
+            let is_relevant = !CellWords::of(&self.name(index)).has(IRRELEVANT) && !self.dismissed.contains(&index);
             if is_relevant && rows.iter().any(|row| is_status(row.cell(index))) {
                 self.columns.entry(Column::Status).or_default().push(index);
             }
@@ -228,6 +244,7 @@ impl SheetHeader {
     fn by_contents(&mut self, row: &SheetRow) {
         for (index, cell) in row.cells().enumerate() {
             let column = match cell {
+                _ if self.dismissed.contains(&index) => continue,
                 _ if !self.has(Column::Prefix) && codes::is_code(cell) => Column::Prefix,
                 _ if is_decimal(cell) => Column::Rate,
                 _ if cell.len() > 7 && dates::is_date(cell) && !self.has(Column::Effective) => {
@@ -248,6 +265,7 @@ impl SheetHeader {
         });
         let named: Vec<(Column, Vec<usize>)> = named.collect();
         for (column, indexes) in &named {
+            self.dismissed.extend(self.columns.get(column).into_iter().flatten());
             self.assign(*column, indexes.clone());
         }
         // `assign` removes a cell from other columns, but a layout may use one cell for two
@@ -308,11 +326,19 @@ fn has_prices(columns: &variants::Columns) -> bool {
     variants::variant_cells(columns).iter().any(|cell| cell.amount == Amount::PerMinute)
 }
 
-pub(super) const DELIMITERS: [(u8, &str); 4] =
-    [(b'\t', "tabs"), (b';', "semicolons"), (b'|', "vertical bars"), (b',', "commas")];
+/// Returns whether the first cells of a column leave open that it holds what a word of its heading suggests.
+/// "Grace Time" has no times, and "Initial" may have prices. Other cells are reported as invalid.
+fn fits<'a>(kind: HeadingKind, rank: u8, cells: impl Iterator<Item = &'a str>) -> bool {
+    let mut cells = cells.filter(|cell| !cells::is_blank(cell)).peekable();
+    match kind {
+        _ if cells.peek().is_none() => true,
+        HeadingKind::Time => cells.any(|cell| cell.contains(':') || dates::is_date(cell)),
+        HeadingKind::Holds(Column::Effective) if rank < 6 => cells.any(dates::is_date),
+        HeadingKind::Holds(Column::Minimum | Column::Increment) => {
+            !cells.all(|cell| is_decimal(cell) && cell.starts_with('0'))
+        }
+        HeadingKind::Holds(_) | HeadingKind::CountryCode | HeadingKind::AreaCode | HeadingKind::Exchange => true,
+    }
+}
 
-/// How much of a file is searched for the header.
-const SAMPLE_BYTES: usize = 256 << 10;
-const SAMPLE_ROWS: usize = 1_000;
 const MAX_PREAMBLE: usize = 100;
-pub(super) const MAX_COLUMNS: usize = 256;

@@ -15,23 +15,27 @@ mod outliers;
 mod previous;
 mod row;
 mod scopes;
-mod sheet;
+mod units;
+mod unread;
 mod variants;
 mod vocabulary;
 mod workbook;
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use holdline_types::Millis;
+use holdline_table::{PREVIEW_ROWS, Sheet, SheetReader, TableError, is_workbook, shortened};
+use holdline_types::{Millis, RatesId};
 
+pub(crate) use cells::seconds;
 pub use error::{ImportError, RowError, RowProblem};
 
-use crate::{Column, DeckLayout, DialPrefix, MAX_RATES, RateStatus, RateTable, Tariff, yielding};
+use crate::layer::{Layer, MAX_LAYER_ROWS};
+use crate::{Column, DeckLayout, DialPrefix, MAX_RATES, RateStatus, RateTable, Steps, Tariff};
 use builder::TableBuilder;
-use conventions::{Conventions, DEFAULT_STEPS};
-use header::{DELIMITERS, SheetHeader};
+use conventions::Conventions;
+use header::SheetHeader;
 use row::RowParser;
-use sheet::SheetReader;
+use unread::Unread;
 use variants::Spread;
 use workbook::Worksheet;
 
@@ -52,12 +56,16 @@ pub struct ImportReport {
     pub layout: DeckLayout,
     /// The headings that each column was read from.
     pub columns: Vec<(Column, Vec<String>)>,
-    /// The headings of the columns that were not read. A warning names them too.
+    /// The headings of the columns that were not read.
     pub ignored: Vec<String>,
     /// Other assumptions, one sentence each.
     pub guesses: Vec<String>,
     /// Findings that are valid but may be mistakes.
     pub warnings: Vec<String>,
+    /// What had to be guessed about prices or permission, each with the option that settles it.
+    pub doubts: Vec<String>,
+    /// The first rows as they were understood.
+    pub preview: Vec<String>,
     /// The number of rows imported.
     pub rows: usize,
     /// The number of prefixes after expanding lists and ranges.
@@ -79,6 +87,8 @@ pub struct Importer<'a> {
     pub layout: DeckLayout,
     /// The deck's current rates, if it has any.
     pub before: Option<&'a RateTable>,
+    /// The ID of `before`. If it is given, a small change to a large deck is encoded as a layer on it.
+    pub stored_as: Option<RatesId>,
     /// Whether the file lists only changes, so that the prefixes that it omits stay as they are.
     pub is_merge: bool,
     /// The time of the import.
@@ -100,82 +110,120 @@ pub fn import(
     Importer { layout, before, now, ..Importer::default() }.import(file)
 }
 
+impl DeckImport {
+    /// Returns the import, unless its prices depend on a guess.
+    ///
+    /// # Errors
+    /// The report has doubts.
+    pub fn settled(self) -> Result<Self, ImportError> {
+        match self.report.doubts.is_empty() {
+            true => Ok(self),
+            false => Err(ImportError::Doubts(self.report.doubts)),
+        }
+    }
+}
+
 impl Importer<'_> {
-    /// Imports a file.
+    /// Imports a file. Its rates may be used only if it is [`DeckImport::settled`].
     ///
     /// # Errors
     /// The file cannot be read as a rate deck, or has invalid rows. All invalid rows are reported
     /// together.
     pub fn import(&self, file: &[u8]) -> Result<DeckImport, ImportError> {
-        if workbook::is_archive(file) {
-            let sheet = workbook::read(file, &self.layout, &|| self.proceed())?;
-            return self.import_sheet(&sheet).map_err(|error| {
-                match error == ImportError::Canceled {
-                    true => error,
-                    false => {
-                        ImportError::Sheet { sheet: sheet.name.clone(), error: Box::new(error) }
-                    }
+        if !is_workbook(file) {
+            return self.import_sheet(&Sheet::of_text(file)?);
+        }
+        let Worksheet { sheet, others, rows } = workbook::read(file, &self.layout, &|| self.proceed().is_err())?;
+        let name = sheet.name.clone().unwrap_or_default();
+        let mut imported = self.import_sheet(&sheet).map_err(|mut error| {
+            if let ImportError::Rows { errors, .. } = &mut error {
+                for error in errors {
+                    error.line = rows.get(error.line as usize - 1).copied().unwrap_or(error.line);
                 }
-            });
+            }
+            match matches!(error, ImportError::Table(_)) {
+                true => error,
+                false => ImportError::Sheet { sheet: name.clone(), error: Box::new(error) },
+            }
+        })?;
+        let ImportReport { doubts, warnings, .. } = &mut imported.report;
+        if !others.is_empty() {
+            let findings = if others.iter().any(|name| workbook::is_main(name)) { doubts } else { warnings };
+            findings.push(format!("besides the sheet {name:?}, {others:?} also seem to have rates: choose one with --sheet"));
         }
-        let (text, encoding) = sheet::decode(file)?;
-        let header = SheetHeader::find(&text, &self.layout, &DELIMITERS.map(|(mark, _)| mark))?;
-        let delimiter = DELIMITERS.iter().find(|(mark, _)| *mark == header.delimiter);
-        let source = format!("{encoding}, separated by {}", delimiter.map_or("", |(_, name)| name));
-        self.import_text(&text, &header, ImportReport::new(self.layout.clone(), &source, &header))
+        Ok(imported)
     }
 
-    fn import_sheet(&self, sheet: &Worksheet) -> Result<DeckImport, ImportError> {
-        let mut header = SheetHeader::find(&sheet.text, &self.layout, &[workbook::DELIMITER])?;
-        // Unlike in CSV, a cell beyond the header does not come from a stray delimiter.
-        header.headings.resize(sheet.width.max(header.headings.len()), String::new());
-        let source = format!("XLSX, sheet {:?}", sheet.name);
-        let mut report = ImportReport::new(self.layout.clone(), &source, &header);
-        if !sheet.others.is_empty() {
-            report.warnings.push(format!(
-                "only the sheet {:?} is imported, although {:?} also seem to have rates: choose one \
-                 with --sheet",
-                sheet.name, sheet.others
-            ));
-        }
-        self.import_text(&sheet.text, &header, report)
+    fn import_sheet(&self, sheet: &Sheet<'_>) -> Result<DeckImport, ImportError> {
+        let header = SheetHeader::find(sheet, &self.layout)?;
+        let lines = sheet.count_lines(MAX_RATES)?;
+        let mut report = ImportReport::new(self.layout.clone(), &sheet.describe(header.delimiter), &header);
+        let conventions = Conventions::of(sheet, &header, self.now, &mut report)?;
+        let builder = self.read_rows(&sheet.text, lines, &header, &conventions, &mut report)?;
+        self.complete(builder, conventions.stated_date(), report)
     }
 
-    fn import_text(
-        &self,
-        text: &str,
-        header: &SheetHeader,
-        mut report: ImportReport,
-    ) -> Result<DeckImport, ImportError> {
-        let conventions = Conventions::of(text, header, &mut report)?;
-        let mut builder = self.read_rows(text, header, &conventions, &mut report)?;
-        builder.check(&mut report)?;
+    /// Adds what stays of the previous deck, and compares the two.
+    fn complete(&self, mut builder: TableBuilder, stated: Option<Millis>, mut report: ImportReport) -> Result<DeckImport, ImportError> {
         builder.describe(self.now, &mut report);
         self.proceed()?;
-        if let Some(before) = self.before {
-            let stated = conventions.stated_date();
+        let layer = self.layer(&builder.table);
+        let part = self.before.zip(layer.as_ref()).map(|(old, _)| old.only(&builder.table.listed().collect::<Vec<_>>()));
+        if let Some(before) = part.as_ref().or(self.before) {
             builder.carry_over(before, self.now, stated, self.is_merge, &mut report)?;
         }
         self.proceed()?;
         outliers::within(&builder.table, &mut report);
         let table = builder.table.linked();
-        let is_comparable =
-            |old: &&RateTable| old.currency.is_none_or(|currency| Some(currency) == table.currency);
+        let whole = self.before.zip(layer).map(|(old, layer)| RateTable { layer: Some(layer), ..old.overlaid(&table) });
+        let is_comparable = |old: &&RateTable| old.currency.is_none_or(|currency| Some(currency) == table.currency);
         if let Some(before) = self.before.filter(is_comparable) {
-            outliers::between(before, &table, self.now, &mut report);
+            let parts = [part.as_ref().unwrap_or(before), &table];
+            outliers::between([before, whole.as_ref().unwrap_or(&table)], parts, self.now, &mut report);
         }
         self.proceed()?;
-        Ok(DeckImport { table: table.compacted(), report })
+        Ok(DeckImport { table: whole.unwrap_or_else(|| table.compacted()), report })
     }
 
-    fn proceed(&self) -> Result<(), ImportError> {
+    /// Returns the layer that a file makes on the previous deck, if it is a small change to a large one.
+    fn layer(&self, file: &RateTable) -> Option<Layer> {
+        let sizes = MAX_LAYER_ROWS..=MAX_RATES - MAX_LAYER_ROWS;
+        let fits = |old: &&RateTable| sizes.contains(&old.rows.len()) && old.scopes == file.scopes;
+        let old = self.before.filter(|_| self.is_merge && file.rows.len() <= MAX_LAYER_ROWS).filter(fits)?;
+        let root = self.stored_as?;
+        let mut layer = old.layer.clone().unwrap_or(Layer { root, prefixes: Vec::new() });
+        layer.prefixes.extend(file.listed());
+        layer.prefixes.sort_unstable();
+        layer.prefixes.dedup();
+        (layer.prefixes.len() <= MAX_LAYER_ROWS).then_some(layer)
+    }
+
+    fn proceed(&self) -> Result<(), TableError> {
         let is_canceled = self.canceled.is_some_and(|flag| flag.load(Ordering::Relaxed));
-        if is_canceled { Err(ImportError::Canceled) } else { Ok(()) }
+        if is_canceled { Err(TableError::Canceled) } else { Ok(()) }
+    }
+
+    /// Reports how calls are billed if the file has no increments.
+    fn describe_steps(&self, stated: Option<Steps>, report: &mut ImportReport) {
+        let steps = stated.unwrap_or(Steps::DEFAULT);
+        let mut old = self.before.iter().flat_map(|old| &old.tariffs).filter(|old| old.status == RateStatus::Priced);
+        let other = old.find(|old| Steps(old.minimum_s, old.increment_s) != steps);
+        match other.filter(|_| stated.is_none()) {
+            _ if self.is_merge && stated.is_none() => {
+                report.guesses.push("there is no increment column: each prefix keeps its increments".to_owned());
+            }
+            Some(old) => report.doubts.push(format!(
+                "there is no increment column, but the deck has had {}/{}: add the column, or use --increment",
+                old.minimum_s, old.increment_s
+            )),
+            None => report.guesses.push(format!("there is no increment column: calls are billed {steps}")),
+        }
     }
 
     fn read_rows(
         &self,
         text: &str,
+        lines: usize,
         header: &SheetHeader,
         conventions: &Conventions,
         report: &mut ImportReport,
@@ -185,29 +233,31 @@ impl Importer<'_> {
             steps: !has_steps && conventions.steps.is_none(),
             connect_fee: !header.has(Column::ConnectFee),
         };
-        let (minimum, increment) = conventions.steps.unwrap_or(DEFAULT_STEPS);
-        report.guesses.extend((!has_steps).then(|| match self.is_merge && omitted.steps {
-            true => "there is no increment column: each prefix keeps its increments".to_owned(),
-            false => {
-                format!("there is no increment column: calls are billed {minimum}/{increment}")
-            }
-        }));
+        if !has_steps {
+            self.describe_steps(conventions.steps, report);
+        }
+        let (scales, bare) = units::scales(header, report);
+        let mut unread = Unread::of(header, &self.layout, &bare);
         let scopes = self.before.map(|old| old.scopes.clone()).unwrap_or_default();
-        let mut parser = RowParser::new(header, conventions, scopes, report);
+        let mut parser = RowParser::new(header, conventions, scopes, scales, report);
         let mut builder = TableBuilder::default();
         builder.spread = Spread::of(&header.variants);
         builder.table.currency = conventions.currency;
         builder.table.has_jurisdictions =
             header.has(Column::Interstate) || header.has(Column::Intrastate);
         // Reserve up front: growing by doubling could need twice the memory.
-        builder.table.rows.reserve(yielding(text.lines()).count().min(MAX_RATES));
+        builder.table.rows.reserve(lines);
         let mut reader = SheetReader::new(text, header.delimiter);
         let mut skipped = 0;
-        while let Some(row) = reader.next_after(header.line) {
+        let mut first = Vec::new();
+        while let Some(row) = reader.next_after(header.line)? {
             self.proceed()?;
             match parser.read(row) {
                 Ok(Some(prefixes)) => {
                     report.rows += 1;
+                    unread.check(header, row, report);
+                    let shown = prefixes.first().filter(|_| report.rows <= PREVIEW_ROWS);
+                    first.extend(shown.map(|prefix| (row.line, *prefix, prefixes.len())));
                     let name = header.cell(row, Column::Destination);
                     for &tariff in &parser.tariffs {
                         match self.before.filter(|_| self.is_merge) {
@@ -243,7 +293,12 @@ impl Importer<'_> {
                 "{skipped} lines below the header were skipped because they are not rates"
             ));
         }
+        if let Some(line) = parser.first_without_steps.filter(|_| has_steps) {
+            report.doubts.push(format!("line {line}: the row has no increment: add one, or use --increment"));
+        }
         builder.table.scopes = parser.scopes.finish(report);
+        builder.check(report)?;
+        report.preview = builder.preview(&first);
         Ok(builder)
     }
 }
@@ -297,35 +352,21 @@ impl ImportReport {
         let is_unnamed = |index: &usize| header.headings.get(*index).is_none_or(String::is_empty);
         unused.retain(|index| !(is_unnamed(index) && header.empty.contains(index)));
         report.ignored = names(&unused);
-        let (priced, others): (Vec<usize>, Vec<usize>) =
-            unused.into_iter().partition(|index| header.priced.contains(index));
-        for name in priced.into_iter().map(|index| header.name(index)) {
-            report.warnings.push(format!(
-                "the column {name:?} is ignored, although it seems to have prices: if they apply, \
-                 map it with --column"
-            ));
+        if !unused.is_empty() {
+            report.guesses.push(format!("ignored columns: {}", report.ignored.join(", ")));
         }
-        if !others.is_empty() {
-            let others: Vec<String> = names(&others);
-            report.warnings.push(format!("ignored columns: {}", others.join(", ")));
-        }
-        let is_zone = |name: &&String| name.to_lowercase().replace([' ', '_'], "") == "timezone";
+        let is_zone = |index: &usize| header.name(*index).to_lowercase().replace([' ', '_'], "") == "timezone";
         let has_zone = report.layout.utc_offset.is_some() || report.layout.time_zone.is_some();
-        if let Some(zone) = report.ignored.iter().find(is_zone).filter(|_| !has_zone) {
-            report.warnings.push(format!(
-                "the column {zone:?} is ignored: if the times are not in UTC, use --time-zone or \
-                 --utc-offset"
+        unused.retain(|index| !header.dismissed.contains(index) && !header.empty.contains(index));
+        if let Some(zone) = unused.into_iter().find(is_zone).filter(|_| !has_zone && header.has(Column::Effective)) {
+            report.doubts.push(format!(
+                "line {}, column {:?}: the time zone of the dates is not read: give it with --time-zone or --utc-offset",
+                header.line,
+                header.name(zone)
             ));
         }
         report
     }
-}
-
-/// Returns the text on one line and truncated to 80 characters, for display.
-fn shortened(text: &str) -> String {
-    let words = text.split(|c: char| c.is_whitespace() || c.is_control());
-    let spaced = words.filter(|word| !word.is_empty()).flat_map(|word| [" ", word]).skip(1);
-    spaced.flat_map(str::chars).take(80).collect()
 }
 
 fn counted(count: usize, one: &str, several: &str) -> String {

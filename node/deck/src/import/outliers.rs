@@ -77,10 +77,12 @@ fn ceiling(currency: Option<Currency>) -> Option<Price> {
 }
 
 /// Flags the prefixes of either deck whose price changes by a large factor, now or on a later date.
-pub(super) fn between(old: &RateTable, new: &RateTable, now: Millis, report: &mut ImportReport) {
+/// `parts` are the parts of both in which they can differ.
+pub(super) fn between([old, new]: [&RateTable; 2], parts: [&RateTable; 2], now: Millis, report: &mut ImportReport) {
+    let [old_part, new_part] = parts;
     let mut outliers = Outliers::default();
-    let omitted = prefixes(old).filter(|prefix| new.rates_of(*prefix).next().is_none());
-    let listed = new.by_series().map(|(prefix, scope, _)| (prefix, scope));
+    let omitted = old_part.listed().filter(|prefix| new.rates_of(*prefix).next().is_none());
+    let listed = new_part.by_series().map(|(prefix, scope, _)| (prefix, scope));
     for (prefix, scope) in listed.chain(omitted.map(|prefix| (prefix, Scope::default()))) {
         let dates =
             new.series(prefix, scope).flat_map(|rate| [rate.tariff.from, rate.tariff.until]);
@@ -109,10 +111,6 @@ pub(super) fn between(old: &RateTable, new: &RateTable, now: Millis, report: &mu
     outliers.report(report);
 }
 
-fn prefixes(table: &RateTable) -> impl Iterator<Item = DialPrefix> {
-    table.by_prefix().filter_map(|rows| Some(rows.first()?.prefix))
-}
-
 /// Returns the two prices per minute of the jurisdiction in which they differ most.
 fn largest_change(was: &DeckRate<'_>, is: &DeckRate<'_>) -> Option<(Price, Price)> {
     highest(was.tariff).and(highest(is.tariff))?;
@@ -130,7 +128,7 @@ fn factor(one: Price, other: Price) -> u64 {
     one.max(other).0 / one.min(other).0.max(1)
 }
 
-fn named(prefix: DialPrefix) -> String {
+pub(super) fn named(prefix: DialPrefix) -> String {
     if prefix.len() == 0 { "the default rate".to_owned() } else { format!("+{prefix}") }
 }
 

@@ -6,25 +6,24 @@ use std::collections::BTreeMap;
 use holdline_types::Millis;
 
 use super::cells::is_blank;
-use super::conventions::{Conventions, DEFAULT_STEPS};
+use super::conventions::Conventions;
+use super::units::Scales;
 use super::header::SheetHeader;
 use super::scopes::ScopeReader;
-use super::sheet::SheetRow;
+use holdline_table::{SheetRow, boolean};
 use super::variants::{self, Amount, Variant, VariantCell};
 use super::vocabulary::{
-    self, BLOCKED, CENTS, CellWords, DEFAULT_DESTINATION, DELETED, ENABLED, TOTAL,
+    self, BLOCKED, CellWords, DEFAULT_DESTINATION, DELETED, ENABLED, TOTAL,
 };
 use super::{ImportReport, MAX_CACHED_CELLS, RowError, RowProblem, cells, codes, dates};
 use crate::scope::Scopes;
-use crate::{Column, DialPrefix, Price, RateStatus, Tariff};
+use crate::{Column, DialPrefix, Price, RateStatus, Steps, Tariff};
 
 /// Parses the rows of one file.
 pub(super) struct RowParser<'a> {
     header: &'a SheetHeader,
     conventions: &'a Conventions,
-    /// For each cell with a price, the fraction that converts its values to whole currency units per
-    /// minute.
-    scales: BTreeMap<usize, (u64, u64)>,
+    scales: Scales,
     pub(super) scopes: ScopeReader<'a>,
     /// The tariffs of the last row: one for each origin and time band that it has a price for.
     pub(super) tariffs: Vec<Tariff>,
@@ -36,6 +35,10 @@ pub(super) struct RowParser<'a> {
     section: RateStatus,
     /// The number of prefixes made so far, including those of invalid rows.
     pub(super) expanded: usize,
+    /// The first line that has a price but no increment, if nothing else states one.
+    pub(super) first_without_steps: Option<u32>,
+    /// The status columns that hold yes or no.
+    flags: Vec<usize>,
 }
 
 impl<'a> RowParser<'a> {
@@ -44,38 +47,13 @@ impl<'a> RowParser<'a> {
         header: &'a SheetHeader,
         conventions: &'a Conventions,
         scopes: Scopes,
-        report: &mut ImportReport,
+        scales: Scales,
+        report: &ImportReport,
     ) -> Self {
-        let in_cents =
-            header.preamble.iter().any(|row| CellWords::of(&row.text()).announces_cents());
-        let mut scales = BTreeMap::new();
-        let general = RATES.into_iter().chain([Column::ConnectFee]).filter_map(|column| {
-            Some((header.first(column)?, (column.to_string(), column == Column::ConnectFee)))
-        });
-        let variants = header.variants.iter().map(|cell| {
-            (
-                cell.index,
-                (format!("{:?}", header.name(cell.index)), cell.amount == Amount::ConnectFee),
-            )
-        });
-        for (index, (column, is_fee)) in general.chain(variants).collect::<BTreeMap<_, _>>() {
-            let heading = header.name(index).replace('¢', " cent ");
-            let words = CellWords::of(&heading.replace("(c/", " cent "));
-            let mut scale = (1_u64, 1_u64);
-            let has_no_unit = vocabulary::currency(&heading).is_none();
-            if words.has(CENTS) || (in_cents && has_no_unit) {
-                report.guesses.push(format!("the {column} column is in cents"));
-                scale.1 = 100;
-            }
-            if words.has("sec second sekunde") && !words.has("60 min minute bill*") && !is_fee {
-                let mut numbers = heading.split(|c: char| !c.is_ascii_digit());
-                let seconds =
-                    numbers.find_map(|number| number.parse::<u8>().ok()).unwrap_or(1).max(1);
-                report.guesses.push(format!("the {column} column is the price for {seconds} s"));
-                scale = (60, scale.1 * u64::from(seconds));
-            }
-            scales.insert(index, scale);
-        }
+        let is_flag = |index: &&usize| {
+            let heading = CellWords::of(&header.name(**index));
+            (heading.has(BLOCKED) || heading.has(ENABLED)) && !heading.has("date* since from reason comment*")
+        };
         Self {
             header,
             conventions,
@@ -86,6 +64,8 @@ impl<'a> RowParser<'a> {
             statuses: BTreeMap::new(),
             section: RateStatus::Priced,
             expanded: 0,
+            first_without_steps: None,
+            flags: header.indexes(Column::Status).iter().filter(is_flag).copied().collect(),
         }
     }
 
@@ -106,14 +86,7 @@ impl<'a> RowParser<'a> {
     pub(super) fn read(&mut self, row: &SheetRow) -> Result<Option<Vec<DialPrefix>>, RowError> {
         let whole = |problem| Err(RowError::new(row.line, &row.text(), problem));
         let width = self.header.headings.len();
-        let is_row = |line: &str| line.split(char::from(self.header.delimiter)).count() >= width;
-        let mut texts = row.record.iter().enumerate();
-        let prefixes = self.header.indexes(Column::Prefix);
-        if row.record.as_slice().contains(['\n', '\r'])
-            && texts.any(|(at, cell)| {
-                !prefixes.contains(&at) && cell.split(['\n', '\r']).skip(1).any(is_row)
-            })
-        {
+        if row.has_open_quote(self.header.delimiter, width, self.header.indexes(Column::Prefix)) {
             return whole(RowProblem::OpenQuote);
         }
         if self.should_skip(row) {
@@ -125,9 +98,19 @@ impl<'a> RowParser<'a> {
         if row.is_unterminated && row.record.len() < width {
             return whole(RowProblem::Truncated);
         }
+        let is_clear = |cell: &str| {
+            is_blank(cell) || boolean(cell).is_some() || CellWords::of(cell).has(BLOCKED) || CellWords::of(cell).has(ENABLED)
+        };
+        if let Some(index) = self.flags.iter().find(|index| !is_clear(row.cell(**index))) {
+            return Err(self.invalid(row, *index, RowProblem::Flag));
+        }
         let prefixes = self.prefixes(row)?;
         self.read_tariffs(row)?;
         Ok(Some(prefixes))
+    }
+
+    fn invalid(&self, row: &SheetRow, index: usize, problem: RowProblem) -> RowError {
+        RowError::new(row.line, row.cell(index), problem).in_column(&self.header.name(index))
     }
 
     /// Returns whether to skip a row. A row with a prefix or a price is skipped only if it is a
@@ -143,9 +126,9 @@ impl<'a> RowParser<'a> {
                 > cell.chars().filter(|c| c.is_alphabetic()).count()
         };
         let first = row.filled().next().unwrap_or_default();
-        let is_price = |column| cells::price(self.header.cell(row, column), None).is_ok();
+        let is_price = |column| cells::price(self.header.cell(row, column)).is_ok();
         let is_total = || CellWords::of(first).has(TOTAL);
-        let is_variant = |cell: &VariantCell| cells::price(row.cell(cell.index), None).is_ok();
+        let is_variant = |cell: &VariantCell| cells::price(row.cell(cell.index)).is_ok();
         let has_price =
             || RATES.into_iter().any(is_price) || self.header.variants.iter().any(is_variant);
         if self.header.indexes(Column::Prefix).iter().any(|index| is_coded(row.cell(*index))) {
@@ -173,7 +156,7 @@ impl<'a> RowParser<'a> {
             let joined = (self.conventions.is_npa_nxx && cell.len() == 7)
                 .then(|| cell.replace(['-', ' '], ""));
             let cell = range.as_deref().or(joined.as_deref()).unwrap_or(cell);
-            let error = |problem| RowError::new(row.line, cell, problem);
+            let error = |problem| RowError::new(row.line, cell, problem).in_column(&self.header.name(*index));
             if part > 0 && all == [DialPrefix::default()] && !cell.is_empty() {
                 return Err(error(RowProblem::NoCountry));
             }
@@ -281,10 +264,10 @@ impl<'a> RowParser<'a> {
             cached(&mut self.statuses, (*index, cell.to_owned()), || {
                 let heading = CellWords::of(&header.name(*index));
                 let words = CellWords::of(cell);
-                let is_yes = words.has("yes y true 1 x ja");
+                let is_yes = boolean(cell) == Some(true) || words.has("yes y true 1 x ja");
                 let is_flagged = (heading.has(BLOCKED) && is_yes)
                     || words.begins_blocked()
-                    || (heading.has(ENABLED) && words.has("no n false 0 nein"));
+                    || (heading.has(ENABLED) && (boolean(cell) == Some(false) || words.has("no n false 0 nein")));
                 // Longer text, such as "Calls without CLI are blocked", is a remark and not a
                 // status.
                 let stated = words.status().filter(|_| cell.split_whitespace().count() <= 3);
@@ -303,9 +286,14 @@ impl<'a> RowParser<'a> {
         if is_blank(cell) {
             return Ok(None);
         }
-        let price = cells::price(cell, Some(self.conventions.decimal_mark));
-        let price = price.map_err(|problem| RowError::new(row.line, cell, problem))?;
-        self.check_currency(row, cell)?;
+        let own = cells::decimal_mark(cell).filter(|_| cells::may_be_grouped(cell));
+        let price = match (own, self.conventions.decimal_mark) {
+            (Some(own), Some((mark, true))) if own != mark => cells::price(&cell.replace(own, "")),
+            (Some(own), mark) if mark.is_none_or(|(mark, _)| mark != own) => Err(RowProblem::AmbiguousPrice),
+            _ => cells::price(cell),
+        };
+        let price = price.map_err(|problem| self.invalid(row, index, problem))?;
+        self.check_currency(row, cell).map_err(|error| error.in_column(&self.header.name(index)))?;
         let (times, over) = self.scales.get(&index).copied().unwrap_or((1, 1));
         Ok(Some(price.scaled(times, over)))
     }
@@ -326,15 +314,18 @@ impl<'a> RowParser<'a> {
 
     /// Returns the minimum and the increment, in seconds. If only one is given, it is used for
     /// both.
-    fn steps(&self, row: &SheetRow) -> Result<(u16, u16), RowError> {
+    fn steps(&mut self, row: &SheetRow) -> Result<(u16, u16), RowError> {
         let [minimum, increment] = [Column::Minimum, Column::Increment].map(|column| {
             let cell = self.header.cell(row, column);
             let seconds = (!is_blank(cell)).then(|| cells::seconds(cell));
-            seconds.transpose().map_err(|problem| RowError::new(row.line, cell, problem))
+            seconds.transpose().map_err(|problem| RowError::new(row.line, cell, problem).in_column(self.header.heading(column)))
         });
         let minimum = minimum?;
         let increment = increment?;
-        let default = self.conventions.steps.unwrap_or(DEFAULT_STEPS);
+        if minimum.or(increment).is_none() && self.conventions.steps.is_none() {
+            self.first_without_steps.get_or_insert(row.line);
+        }
+        let default = self.conventions.steps.unwrap_or(Steps::DEFAULT);
         let first = minimum.or(increment).map_or(default.0, |(first, step)| first.unwrap_or(step));
         Ok((first, increment.or(minimum).map_or(default.1, |(_, step)| step.max(1))))
     }
@@ -354,7 +345,7 @@ impl<'a> RowParser<'a> {
         }
         let read = || dates::read(cell, conventions.dates, &conventions.date_zone, is_end);
         let date = cached(&mut self.dates, (column, cell.to_owned()), read);
-        date.map(Some).ok_or_else(|| RowError::new(row.line, cell, RowProblem::Date))
+        date.map(Some).ok_or_else(|| RowError::new(row.line, cell, RowProblem::Date).in_column(self.header.heading(column)))
     }
 }
 
@@ -414,7 +405,7 @@ fn cached<K: Ord, V: Copy>(known: &mut BTreeMap<K, V>, key: K, read: impl FnOnce
     *known.entry(key).or_insert_with(read)
 }
 
-const RATES: [Column; 4] =
+pub(super) const RATES: [Column; 4] =
     [Column::Rate, Column::Interstate, Column::Intrastate, Column::Indeterminate];
 
 const UNDATED: [&str; 9] = [

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use super::cells::is_blank;
 use super::conventions::Conventions;
 use super::header::SheetHeader;
-use super::sheet::SheetRow;
+use holdline_table::SheetRow;
 use super::variants::{self, TIMES, Variant};
 use super::vocabulary::{CellWords, DEFAULT_DESTINATION, EEA, NEGATIONS};
 use super::{ImportReport, MAX_CACHED_CELLS, RowError, RowProblem, codes};
@@ -91,11 +91,11 @@ impl<'a> ScopeReader<'a> {
         let zone = header.cell(row, Column::TimeZone);
         let is_wrong = |first: &String| zone != first.as_str() || conventions.zone.is_none();
         if !is_blank(zone) && conventions.first_zone.as_ref().is_some_and(is_wrong) {
-            return Err(RowError::new(row.line, zone, RowProblem::TimeZone));
+            return Err(RowError::new(row.line, zone, RowProblem::TimeZone).in_column(header.heading(Column::TimeZone)));
         }
         let error = |cell: &str, problem| RowError::new(row.line, cell, problem);
         Ok(Scope {
-            origin: self.origin_number(origin).map_err(|problem| error(origin, problem))?,
+            origin: self.origin_number(origin).map_err(|problem| error(origin, problem).in_column(header.heading(Column::Origin)))?,
             band: self.band_number(times).map_err(|problem| error(&times.join(" "), problem))?,
         })
     }
@@ -108,16 +108,15 @@ impl<'a> ScopeReader<'a> {
         match &self.peak {
             _ if !self.uses_peak => {}
             Some(peak) => report.guesses.push(format!("the peak hours are {peak}")),
-            None => report.warnings.push(format!(
-                "the file does not state its peak hours, so {} is assumed: use --peak",
+            None => report.doubts.push(format!(
+                "the file does not state its peak hours: give them, as in --peak \"{}\"",
                 usual_peak()
             )),
         }
         let zone = self.conventions.zone.clone();
         if zone.is_none() && !self.had_bands {
-            let warning = "the file does not state the time zone of its time bands, so UTC is \
-                assumed: use --time-zone";
-            report.warnings.push(warning.to_owned());
+            let doubt = "the file does not state the time zone of its time bands: use --time-zone";
+            report.doubts.push(doubt.to_owned());
             return self.scopes;
         }
         if let Some(zone) = zone {

@@ -8,7 +8,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::cells::{self, is_blank, is_decimal};
-use super::sheet::SheetRow;
+use holdline_table::SheetRow;
 use super::vocabulary::{CellWords, EEA, ORIGIN, PRICE};
 use crate::scope::Scope;
 use crate::week::clock;
@@ -246,7 +246,7 @@ pub(super) fn is_blocked(cell: &str) -> bool {
 }
 
 fn is_price(cell: &str) -> bool {
-    cells::price(cell, None).is_ok()
+    cells::price(cell).is_ok()
 }
 
 pub(super) const ORIGINS: [Column; 4] =

@@ -148,7 +148,8 @@ impl CellWords {
     /// Returns the currency that the text names by its code or name.
     pub(super) fn currency(&self) -> Option<Currency> {
         let code = CURRENCIES.split(' ').find(|code| self.has(code));
-        code.or_else(|| self.has("euro euros eurocent*").then_some("eur"))?.parse().ok()
+        let named = [("euro euros eurocent*", "eur"), ("pence sterling", "gbp"), ("yen", "jpy")];
+        code.or_else(|| Some(named.iter().find(|(names, _)| self.has(names))?.1))?.parse().ok()
     }
 }
 
@@ -162,7 +163,8 @@ fn is_among(word: &str, words: &str) -> bool {
     words.split(' ').any(|known| known == word)
 }
 
-pub(super) const CENTS: &str = "cent cents ct eurocent eurocents pence";
+pub(super) const CENTS: &str = "cent cents ct cts eurocent eurocents pence öre øre grosz groszy rappen rp centime centimes \
+    centavos céntimos centesimi paise коп";
 /// The words of which the destination name of a default row may consist.
 pub(super) const DEFAULT_DESTINATION: &str = "default all any other others everything everywhere else rest of the world worldwide \
     row catch international destinations countries numbers rate alle sonstige übrige der welt";
@@ -173,8 +175,8 @@ const CURRENCIES: &str = "usd eur gbp chf cad aud nzd sek nok dkk pln czk huf ru
     sgd inr brl mxn zar aed ils";
 
 pub(super) const BLOCKED: &str = "block blocked barred banned forbidden disabled inactive suspended \
-    unavailable gesperrt bloqu* bloccat* geblokkeerd заблок*";
-pub(super) const ENABLED: &str = "enabled active aktiv";
+    unavailable reject* deny denied prohibited restricted gesperrt bloqu* bloccat* geblokkeerd заблок*";
+pub(super) const ENABLED: &str = "enabled active aktiv allow allowed permitted routable";
 pub(super) const DELETED: &str =
     "delete* remove* closed terminated discontinued gelöscht entfällt supprim* eliminad* удал*";
 pub(super) const TOTAL: &str = "total totals totale subtotal sum summe gesamt* average итого";
@@ -227,6 +229,9 @@ const HEADINGS: &[(Option<HeadingKind>, u8, &[&str])] = {
             1,
             &["comment* remark* note notes bemerkung* blocked barred forbidden enabled active"],
         ),
+        (is(C::Status), 1, &["reject* deny denied prohibited restricted disabled inactive suspended banned gesperrt"]),
+        (is(C::Status), 1, &[ENABLED]),
+        (None, 1, &["grace free included includedseconds disconnect* discount*"]),
         (
             is(C::ConnectFee),
             2,
@@ -234,19 +239,22 @@ const HEADINGS: &[(Option<HeadingKind>, u8, &[&str])] = {
         ),
         (is(C::ConnectFee), 1, &["set", "up"]),
         (is(C::ConnectFee), 1, &["per", "call"]),
+        (is(C::ConnectFee), 1, &["ppc"]),
         (None, 1, &["minimum", "charge cost price fee"]),
-        (is(C::Rate), 2, &["first initial 1st", "price cost"]),
-        (is(C::Rate), 3, &["next subsequent", "price cost"]),
+        (is(C::Minimum), 2, &["first initial 1st", "*increment interval* sec* duration"]),
+        (is(C::Increment), 3, &["next subsequent", "*increment interval* sec* duration"]),
+        (is(C::Rate), 2, &["first initial 1st", "price cost rate"]),
+        (is(C::Rate), 3, &["next subsequent", "price cost rate"]),
         (
             is(C::Minimum),
             2,
-            &["minimum initial init first mcd mindest* mindur* mintime initblock interval1"],
+            &["minimum initial init first mcd mindest* mindur* mintime *initblock interval1"],
         ),
         (is(C::Minimum), 2, &["min 1 1st", "duration dur time sec* interval increment billing"]),
         (
             is(C::Increment),
             3,
-            &["*increment inc incr incrément interval* subsequent pulse *takt step rounding"],
+            &["*increment inc incr incrément interval* subsequent pulse *takt step rounding billingblock"],
         ),
         (is(C::Indeterminate), 2, &["ij ijrate indet* undet* *jurisdictional nonjur* unknown"]),
         (is(C::Intrastate), 2, &["intra intrastate* intrarate"]),
@@ -264,7 +272,7 @@ const HEADINGS: &[(Option<HeadingKind>, u8, &[&str])] = {
         (is(C::Prefix), 1, &["rate tariff product", "code"]),
         (is(C::Prefix), 2, &[CODE]),
         (is(C::Rate), 3, &[PRICE]),
-        (is(C::Rate), 2, &["peak minute ppm cpm buy buyrate euro cents"]),
+        (is(C::Rate), 2, &["peak minute ppm cpm buy buyrate euro cents pence"]),
         (is(C::Rate), 2, &[CURRENCIES]),
         (is(C::Rate), 2, &["per", "min"]),
         (is(C::Currency), 2, &["currency curr cur ccy währung devise moneda valuta валюта"]),

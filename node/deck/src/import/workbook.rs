@@ -1,307 +1,131 @@
-//! Converts the sheet of an XLSX workbook that has the rates to tab-separated text, in which each
-//! line is the row with the same number.
-//!
-//! Cells are streamed, because a dense range would be as large as its two most distant cells imply.
-//! The parser holds some parts in memory, so the whole archive is measured before it is opened.
+//! Finds the rates in an XLSX workbook: on one sheet, or as prices on one and codes on another.
 
-use std::fmt::Write as _;
-use std::io::{Cursor, Read as _};
+use std::collections::BTreeMap;
 
-use calamine::{DataRef, Reader as _, SheetType, SheetVisible, Xlsx};
-use time::Date;
+use holdline_table::{Sheet, SheetReader, SheetRow, Workbook, shortened};
 
-use super::header::{MAX_COLUMNS, SheetHeader};
+use super::ImportError;
+use super::header::SheetHeader;
 use super::vocabulary::CellWords;
-use super::{ImportError, MAX_FILE_BYTES, shortened};
-use crate::{DeckLayout, yield_every};
+use crate::{Column, DeckLayout};
 
 /// The sheet with the rates.
 pub(super) struct Worksheet {
-    pub(super) name: String,
-    pub(super) text: String,
-    /// The number of cells in its longest row.
-    pub(super) width: usize,
+    pub(super) sheet: Sheet<'static>,
     /// The other sheets that look like rates.
     pub(super) others: Vec<String>,
-}
-
-/// Reads the sheets of one workbook.
-struct Workbook<'a> {
-    xlsx: Xlsx<Cursor<&'a [u8]>>,
-    /// The number of cells read so far, of all sheets.
-    cells: usize,
-    proceed: &'a dyn Fn() -> Result<(), ImportError>,
-}
-
-/// Counts the elements that the parser keeps in memory, in all parts, because an archive can give its
-/// parts any name.
-#[derive(Default)]
-struct HeldElements {
-    /// The last eight bytes.
-    recent: u64,
-    sheets: usize,
-    strings: usize,
-}
-
-pub(super) fn is_archive(file: &[u8]) -> bool {
-    file.starts_with(b"PK\x03\x04")
+    /// For two sheets that were joined, the row of the codes from which each line was made.
+    pub(super) rows: Vec<u32>,
 }
 
 /// Returns the sheet that the layout names, or else the longest visible one that has a prefix and a
-/// price column. `proceed` fails once the import is canceled.
-pub(super) fn read<'a>(
-    file: &'a [u8],
+/// price column.
+pub(super) fn read(
+    file: &[u8],
     layout: &DeckLayout,
-    proceed: &'a dyn Fn() -> Result<(), ImportError>,
+    is_canceled: &dyn Fn() -> bool,
 ) -> Result<Worksheet, ImportError> {
-    measure(file, proceed)?;
-    let xlsx = Xlsx::new(Cursor::new(file)).map_err(|_| NOT_XLSX)?;
-    let mut sheets = xlsx.sheets_metadata().to_vec();
-    sheets.retain(|sheet| sheet.typ == SheetType::WorkSheet);
-    if sheets.len() > MAX_SHEETS {
-        return Err(too_large("sheets", MAX_SHEETS));
-    }
-    let mut workbook = Workbook { xlsx, cells: 0, proceed };
+    let mut workbook = Workbook::open(file, is_canceled)?;
+    let mut names = workbook.names(layout.sheet.is_none());
     if let Some(wanted) = &layout.sheet {
-        let named =
-            sheets.iter().find(|sheet| sheet.name.trim().eq_ignore_ascii_case(wanted.trim()));
+        let named = names.iter().find(|name| name.trim().eq_ignore_ascii_case(wanted.trim()));
         let named = named.ok_or_else(|| ImportError::UnknownSheet {
             sheet: shortened(wanted),
-            sheets: sheets.iter().map(|sheet| shortened(&sheet.name)).collect(),
+            sheets: names.iter().map(|name| shortened(name)).collect(),
         })?;
-        return workbook.sheet(&named.name);
+        names = vec![named.clone()];
     }
-    let mut best: Option<((bool, bool, bool, usize), Worksheet)> = None;
-    let mut with_rates = Vec::new();
-    for sheet in sheets.iter().filter(|sheet| sheet.visible == SheetVisible::Visible) {
-        let sheet = workbook.sheet(&sheet.name)?;
-        let header = SheetHeader::find(&sheet.text, layout, &[DELIMITER]);
-        with_rates.extend(header.is_ok().then(|| sheet.name.clone()));
-        let has_headings = header.as_ref().is_ok_and(SheetHeader::has_headings);
-        let is_main = !CellWords::of(&sheet.name).has(LESSER_SHEETS);
+    let mut sheets = Vec::new();
+    for name in &names {
+        let sheet = workbook.sheet(name)?;
+        sheets.push((SheetHeader::best(&sheet, layout), sheet));
+    }
+    let is_complete = |header: &SheetHeader| header.missing_column().is_none();
+    let with_rates = sheets.iter().filter(|(header, _)| header.as_ref().is_some_and(is_complete));
+    let mut others: Vec<String> = with_rates.filter_map(|(_, sheet)| sheet.name.clone()).collect();
+    let best = sheets.iter().enumerate().rev().max_by_key(|(_, (header, sheet))| {
+        let has = |test: &dyn Fn(&SheetHeader) -> bool| header.as_ref().is_some_and(test);
         let rows = sheet.text.lines().filter(|line| !line.is_empty()).count();
-        let score = (header.is_ok(), has_headings, is_main, rows);
-        if best.as_ref().is_none_or(|(other, _)| score > *other) {
-            best = Some((score, sheet));
-        }
-    }
-    let (_, sheet) = best.ok_or(ImportError::Empty)?;
-    with_rates.retain(|name| *name != sheet.name);
-    Ok(Worksheet { others: with_rates, ..sheet })
-}
-
-/// Unpacks every part without keeping it, because the sizes that an archive states may be false.
-fn measure(file: &[u8], proceed: &dyn Fn() -> Result<(), ImportError>) -> Result<(), ImportError> {
-    let mut archive = zip::ZipArchive::new(Cursor::new(file)).map_err(|_| NOT_XLSX)?;
-    if archive.len() > MAX_PARTS {
-        return Err(too_large("parts in its archive", MAX_PARTS));
-    }
-    let mut unpacked = 0;
-    let mut block = vec![0_u8; 256 << 10];
-    let mut held = HeldElements::default();
-    for index in 0..archive.len() {
-        let mut part = archive.by_index(index).map_err(|_| NOT_XLSX)?;
-        let name = part.name().map(|name| name.to_ascii_lowercase()).map_err(|_| NOT_XLSX)?;
-        let is_styles = name.ends_with("styles.xml");
-        let is_links = name.rsplit('.').next() == Some("rels");
-        let start = unpacked;
-        let mut styles = Vec::new();
-        while let length @ 1.. = part.read(&mut block).map_err(|_| NOT_XLSX)? {
-            proceed()?;
-            unpacked += length;
-            if unpacked > MAX_UNPACKED_BYTES {
-                return Err(too_large("MiB when it is unpacked", MAX_UNPACKED_BYTES >> 20));
-            }
-            // The parser copies the target of a link for every sheet that uses it.
-            if is_links && unpacked - start > MAX_LINKS_BYTES {
-                return Err(too_large("MiB of links in one part", MAX_LINKS_BYTES >> 20));
-            }
-            held.count(block.get(..length).unwrap_or_default())?;
-            if is_styles {
-                styles.extend(block.iter().take(length));
-            }
-            if styles.len() > MAX_STYLES_BYTES {
-                return Err(too_large("MiB of cell styles", MAX_STYLES_BYTES >> 20));
-            }
-            std::thread::yield_now();
-        }
-        check_styles(&styles)?;
-    }
-    Ok(())
-}
-
-/// The parser copies a font's name for every style that uses it, and counts the brackets of a number
-/// format in one byte. Bounding the tags and the values of attributes makes both safe.
-fn check_styles(xml: &[u8]) -> Result<(), ImportError> {
-    if xml.iter().filter(|byte| **byte == b'<').count() > MAX_STYLE_TAGS {
-        return Err(too_large("XML tags for its cell styles", MAX_STYLE_TAGS));
-    }
-    for quote in *br#""'"# {
-        let runs = || xml.split(move |byte| *byte == quote);
-        let opens_value = |before: &[u8]| before.iter().rfind(|byte| **byte > b' ') == Some(&b'=');
-        let is_excessive = |value: &[u8]| {
-            value.len() > MAX_STYLE_VALUE_BYTES
-                || value.iter().filter(|byte| matches!(**byte, b'[' | b'&')).count() > 200
-        };
-        if runs().zip(runs().skip(1)).any(|(before, run)| opens_value(before) && is_excessive(run))
-        {
-            return Err(too_large(
-                "bytes in one font name or number format",
-                MAX_STYLE_VALUE_BYTES,
-            ));
-        }
-    }
-    Ok(())
-}
-
-impl HeldElements {
-    fn count(&mut self, xml: &[u8]) -> Result<(), ImportError> {
-        for byte in xml {
-            if matches!(byte, 0..=b' ' | b'/' | b'>') {
-                match self.recent.to_be_bytes() {
-                    [.., b'<' | b':', b's', b'h', b'e', b'e', b't'] => self.sheets += 1,
-                    [.., b'<' | b':', b's', b'i'] => self.strings += 1,
-                    _ => {}
-                }
-            }
-            self.recent = (self.recent << 8) | u64::from(*byte);
-        }
-        // An end tag with a namespace prefix is counted too.
-        if self.sheets > 2 * MAX_SHEETS {
-            return Err(too_large("sheets", MAX_SHEETS));
-        }
-        if self.strings > MAX_STRINGS {
-            return Err(too_large("different texts", MAX_STRINGS));
-        }
-        Ok(())
-    }
-}
-
-impl Workbook<'_> {
-    fn sheet(&mut self, name: &str) -> Result<Worksheet, ImportError> {
-        let mut sheet =
-            Worksheet { name: shortened(name), text: String::new(), width: 0, others: Vec::new() };
-        let damaged = |row: u32| ImportError::DamagedSheet { sheet: shortened(name), row: row + 1 };
-        let epoch = if self.xlsx.has_1904_epoch() { JULIAN_1904 } else { JULIAN_1900 };
-        let mut reader = self.xlsx.worksheet_cells_reader(name).map_err(|_| damaged(0))?;
-        let mut line = 0;
-        // The number of cells on this line, which is one more than the number of its tabs.
-        let mut filled = 0;
-        while let Some(cell) = reader.next_cell().map_err(|_| damaged(line))? {
-            (self.proceed)()?;
-            yield_every(1_024, self.cells);
-            self.cells += 1;
-            if self.cells > MAX_CELLS {
-                return Err(too_large("cells", MAX_CELLS));
-            }
-            let value = text(cell.get_value(), epoch);
-            if value.is_empty() {
-                continue;
-            }
-            let (row, column) = cell.get_position();
-            let column = column as usize;
-            if (row, column) < (line, filled) || row >= MAX_ROWS {
-                return Err(damaged(line));
-            }
-            if column >= MAX_COLUMNS {
-                return Err(too_large("columns in a sheet", MAX_COLUMNS));
-            }
-            if row > line {
-                sheet.text.extend((line..row).map(|_| '\n'));
-                line = row;
-                filled = 0;
-            }
-            sheet.text.extend((filled.max(1)..=column).map(|_| char::from(DELIMITER)));
-            append(&mut sheet.text, &value);
-            filled = column + 1;
-            sheet.width = sheet.width.max(filled);
-            if sheet.text.len() > MAX_FILE_BYTES {
-                return Err(too_large("MiB of text in a sheet", MAX_FILE_BYTES >> 20));
+        let is_main = is_main(sheet.name.as_deref().unwrap_or_default());
+        (has(&is_complete), has(&SheetHeader::has_headings), is_main, has(&has_prices), rows)
+    });
+    let best = best.ok_or(ImportError::Empty)?.0;
+    let (header, sheet) = sheets.remove(best);
+    others.retain(|name| Some(name) != sheet.name.as_ref());
+    let has_names = |header: &SheetHeader| header.has(Column::Destination);
+    let lacks_codes = |own: &SheetHeader| has_names(own) && has_prices(own) && !is_complete(own);
+    if let Some(header) = header.filter(lacks_codes) {
+        if layout.sheet.is_some() {
+            for name in workbook.names(true).iter().filter(|name| !names.contains(name)) {
+                let sheet = workbook.sheet(name)?;
+                sheets.push((SheetHeader::best(&sheet, layout), sheet));
             }
         }
-        sheet.text.push('\n');
-        Ok(sheet)
-    }
-}
-
-/// Appends a cell on one line. A line break separates the prefixes of a list, or else words.
-fn append(text: &mut String, value: &str) {
-    if !value.contains(['\t', '\n', '\r', '"']) {
-        return text.push_str(value);
-    }
-    let gap = if value.contains(char::is_alphabetic) { " " } else { "; " };
-    let parts: Vec<_> = value.split(['\t', '\n', '\r']).filter(|part| !part.is_empty()).collect();
-    // Writing to a string cannot fail.
-    let _ = write!(text, "\"{}\"", parts.join(gap).replace('"', "\"\""));
-}
-
-fn text(value: &DataRef<'_>, epoch: i64) -> String {
-    match value {
-        DataRef::Empty => String::new(),
-        DataRef::Int(number) => number.to_string(),
-        DataRef::Float(number) => decimal(*number),
-        DataRef::Bool(flag) => flag.to_string(),
-        DataRef::SharedString(text) => text.trim().to_owned(),
-        DataRef::String(text) | DataRef::DateTimeIso(text) | DataRef::DurationIso(text) => {
-            text.trim().to_owned()
+        let name = |sheet: &Sheet<'_>| sheet.name.clone().unwrap_or_default();
+        let headed = sheets.iter().filter_map(|(header, sheet)| Some((header.as_ref()?, sheet)));
+        let (coded, rest): (Vec<_>, Vec<_>) = headed
+            .filter(|(header, sheet)| has_names(header) && is_main(&name(sheet)))
+            .partition(|(header, _)| header.has(Column::Prefix));
+        if let [codes] = coded.as_slice() {
+            let rivals = rest.iter().filter(|(header, _)| has_prices(header));
+            others.extend(rivals.filter(|_| layout.sheet.is_none()).map(|(_, sheet)| name(sheet)));
+            return Ok(Worksheet { others, ..joined((&header, &sheet), *codes)? });
         }
-        DataRef::DateTime(at) => {
-            date_and_time(at.as_f64(), epoch).unwrap_or_else(|| decimal(at.as_f64()))
+    }
+    Ok(Worksheet { sheet, others, rows: Vec::new() })
+}
+
+/// Returns whether the name of a sheet leaves open that it has a complete deck.
+pub(super) fn is_main(name: &str) -> bool {
+    !CellWords::of(name).has("old prev* change* origin* surcharge* obr note* terms summary")
+}
+
+fn has_prices(header: &SheetHeader) -> bool {
+    header.has(header.main_price())
+}
+
+type Headed<'a> = (&'a SheetHeader, &'a Sheet<'static>);
+
+/// Returns a sheet with a line for each code and each price of its destination. The lines up to the
+/// header are those of the prices.
+fn joined((priced, prices): Headed<'_>, (coded, codes): Headed<'_>) -> Result<Worksheet, ImportError> {
+    let key = |header: &SheetHeader, row: &SheetRow| {
+        shortened(header.cell(row, Column::Destination)).to_lowercase()
+    };
+    let cells = |row: &SheetRow, width: usize| -> String {
+        let cell = |index| row.record.get(index).unwrap_or_default().replace('"', "\"\"");
+        (0..width).map(|index| format!("\"{}\"\t", cell(index))).collect()
+    };
+    let mut by_name = BTreeMap::<String, Vec<String>>::new();
+    let mut reader = SheetReader::new(&prices.text, priced.delimiter);
+    let mut bytes = 0;
+    while let Some(row) = reader.next_after(priced.line)? {
+        let line = cells(row, prices.width);
+        bytes += line.len();
+        by_name.entry(key(priced, row)).or_default().push(line);
+        (bytes <= MAX_JOINED_BYTES).ok_or(ImportError::TooManyRates(row.line))?;
+    }
+    let head: Vec<&str> = prices.text.lines().take(priced.line as usize).collect();
+    let mut text = head.join("\n");
+    text.extend((priced.headings.len()..=prices.width).map(|_| '\t'));
+    text.extend([&coded.headings.join("\t"), "\n"]);
+    let mut rows: Vec<u32> = (1..=priced.line).collect();
+    let unpriced = vec!["\t".repeat(prices.width)];
+    let mut reader = SheetReader::new(&codes.text, coded.delimiter);
+    while let Some(row) = reader.next_after(coded.line)? {
+        let own = cells(row, codes.width);
+        for price in by_name.get(&key(coded, row)).unwrap_or(&unpriced) {
+            text.extend([price, &own, "\n"]);
+            rows.push(row.line);
+            (text.len() <= MAX_JOINED_BYTES).ok_or(ImportError::TooManyRates(row.line))?;
         }
-        DataRef::Error(error) => error.to_string(),
     }
+    let mut sheet = Sheet::default();
+    sheet.text = text.into();
+    sheet.width = prices.width + codes.width + 1;
+    sheet.name = codes.name.clone().zip(prices.name.as_ref()).map(|(one, other)| one + " + " + other);
+    Ok(Worksheet { sheet, others: Vec::new(), rows })
 }
 
-/// Prints a number as a spreadsheet shows it: with 15 significant digits, so that 0.1 + 0.2 is 0.3.
-fn decimal(number: f64) -> String {
-    format!("{number:.14e}").parse::<f64>().unwrap_or(number).to_string()
-}
-
-/// Prints a number of days since the Julian day `epoch`. Up to one day is a time without a date.
-#[expect(
-    clippy::float_arithmetic,
-    clippy::cast_possible_truncation,
-    reason = "a workbook stores times as fractions of days, and the cast saturates"
-)]
-fn date_and_time(days: f64, epoch: i64) -> Option<String> {
-    let seconds = (days * 86_400.0).round() as i64;
-    let clock = |at: i64| format!("{:02}:{:02}:{:02}", at / 3_600, at / 60 % 60, at % 60);
-    if seconds <= 86_400 {
-        return (seconds >= 0).then(|| clock(seconds));
-    }
-    let date = Date::from_julian_day(i32::try_from(epoch + seconds / 86_400).ok()?).ok()?;
-    let day = format!("{:04}-{:02}-{:02}", date.year(), u8::from(date.month()), date.day());
-    Some(match seconds % 86_400 {
-        0 => day,
-        time => format!("{day} {}", clock(time)),
-    })
-}
-
-const fn too_large(what: &'static str, limit: usize) -> ImportError {
-    ImportError::WorkbookTooLarge { what, limit }
-}
-
-pub(super) const DELIMITER: u8 = b'\t';
-
-const NOT_XLSX: ImportError = ImportError::NotText("a damaged workbook, or another ZIP archive");
-
-/// Words in the names of sheets that accompany the complete deck.
-const LESSER_SHEETS: &str = "old prev* change* origin* surcharge* obr note* terms summary";
-
-/// The Julian days from which the two date systems count.
-const JULIAN_1900: i64 = 2_415_019;
-const JULIAN_1904: i64 = 2_416_481;
-
-/// A full sheet with ten columns fits.
-const MAX_UNPACKED_BYTES: usize = 512 << 20;
-const MAX_CELLS: usize = 20_000_000;
-const MAX_SHEETS: usize = 32;
-const MAX_STRINGS: usize = 8_000_000;
-const MAX_LINKS_BYTES: usize = 4 << 20;
-const MAX_PARTS: usize = 4_096;
-const MAX_STYLES_BYTES: usize = 16 << 20;
-const MAX_STYLE_TAGS: usize = 200_000;
-const MAX_STYLE_VALUE_BYTES: usize = 1_024;
-
-/// The size of a sheet in the file format.
-const MAX_ROWS: u32 = 1 << 20;
+/// Each code repeats the cells of its price.
+const MAX_JOINED_BYTES: usize = 64 << 20;

@@ -1,5 +1,7 @@
-//! Changes to the number table: reads number files, and validates a change against one version of
-//! the table. A change is accepted or rejected as a whole.
+//! Changes to the number table, each validated against one version of the table.
+//! A change is accepted or rejected as a whole.
+
+mod file;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,6 +11,9 @@ use holdline_model::number::{
     NumberTarget, PageId,
 };
 use holdline_model::{Name, counted, limits};
+use holdline_table::TableError;
+
+pub use self::file::NumberFile;
 
 /// The first line of an exported file. It is optional in an imported one.
 pub const HEADER: &str = "number,tenant,target";
@@ -24,7 +29,7 @@ pub const MAX_TENANT_SPLITS: usize = 10_000;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum NumberChange {
     /// Assigns the numbers in a file. Numbers that it does not list stay as they are.
-    Import(String),
+    Import(NumberFile),
     /// Assigns one number or range. An empty tenant stands for that of the targets, which are separated
     /// by spaces.
     Assign {
@@ -81,8 +86,14 @@ pub struct NumberError {
 pub enum NumberCause {
     #[error("the file has no numbers: write one row of {HEADER} per line")]
     Empty,
-    #[error("expected the three columns {HEADER}; the tenant may be empty")]
+    #[error(transparent)]
+    Table(#[from] TableError),
+    #[error("expected the three columns {HEADER}, or a header; the tenant may be empty")]
     Columns,
+    #[error("{0:?} is in scientific notation and has lost digits: format the column as text, and export the file again")]
+    Scientific(String),
+    #[error("{0:?} has no +, and does not start with the cluster's country code {1}: write it with + and its country code")]
+    NoCountry(String, String),
     #[error("{0:?} is invalid: {1}")]
     Invalid(String, InvalidNumber),
     #[error("{0} is also on line {1}: list each number once")]
@@ -136,7 +147,7 @@ impl NumberChange {
     ) -> Result<NumberPlan, NumberError> {
         let whole = |cause| NumberError { line: None, cause };
         let rows = match self {
-            Self::Import(file) => read(file)?,
+            Self::Import(file) => file.rows(),
             Self::Assign { range, tenant, targets } => {
                 let targets = NumberTarget::parse_list(targets)
                     .map_err(|error| whole(invalid(targets, error)))?;
@@ -157,45 +168,6 @@ impl NumberChange {
             Some(_) | None => Ok(plan),
         }
     }
-}
-
-/// Parses a file, and returns its rows in the order of their numbers.
-fn read(file: &str) -> Result<Vec<Row<'_>>, NumberError> {
-    let mut rows = Vec::new();
-    for (line, text) in (1..).zip(file.trim_start_matches('\u{feff}').lines()) {
-        let error = |cause| NumberError { line: Some(line), cause };
-        // The targets are last because only they can contain a comma.
-        let mut cells = text.splitn(3, ',').map(|cell| cell.trim().trim_matches('"'));
-        let cells = [cells.next(), cells.next(), cells.next()];
-        let is_blank = cells.iter().flatten().all(|cell| cell.is_empty());
-        let is_header = rows.is_empty()
-            && cells
-                .iter()
-                .zip(HEADER.split(','))
-                .all(|(cell, heading)| cell.is_some_and(|cell| cell.eq_ignore_ascii_case(heading)));
-        if is_blank || is_header || text.starts_with('#') {
-            continue;
-        }
-        let [Some(range), Some(tenant), Some(targets)] = cells else {
-            return Err(error(NumberCause::Columns));
-        };
-        let range = range.parse().map_err(|cause| error(invalid(range, cause)))?;
-        let targets =
-            NumberTarget::parse_list(targets).map_err(|cause| error(invalid(targets, cause)))?;
-        if rows.len() == MAX_ENTRIES {
-            return Err(error(NumberCause::Full));
-        }
-        rows.push(Row { line: Some(line), range, tenant, targets });
-    }
-    rows.sort_unstable_by_key(|row| (row.range, row.line));
-    for (a, b) in rows.iter().zip(rows.iter().skip(1)) {
-        if let Some(both) = a.range.intersection(b.range) {
-            let cause = NumberCause::Duplicate(both, a.line.min(b.line).unwrap_or_default());
-            return Err(NumberError { line: a.line.max(b.line), cause });
-        }
-    }
-    let empty = NumberError { line: None, cause: NumberCause::Empty };
-    if rows.is_empty() { Err(empty) } else { Ok(rows) }
 }
 
 fn invalid(text: &str, cause: InvalidNumber) -> NumberCause {

@@ -30,14 +30,14 @@ impl NumberContext for Tenants {
 fn plan(
     table: &NumberTable,
     author: Option<&'static str>,
-    change: NumberChange,
+    change: Result<NumberChange, NumberError>,
 ) -> Result<NumberPlan, String> {
     let id = PageId { change: 0, index: 0 };
-    change.plan(table, &Tenants(author), |_| id).map_err(|error| error.to_string())
+    change.and_then(|change| change.plan(table, &Tenants(author), |_| id)).map_err(|error| error.to_string())
 }
 
-fn import(file: &str) -> NumberChange {
-    NumberChange::Import(file.to_owned())
+fn import(file: &str) -> Result<NumberChange, NumberError> {
+    NumberFile::read(file.as_bytes(), "49").map(NumberChange::Import)
 }
 
 fn table() -> NumberTable {
@@ -65,6 +65,9 @@ fn a_bad_row_rejects_the_file_and_names_its_line() {
     for (row, error) in [
         ("+4960101", "line 3: expected the three columns"),
         ("030555,,trunk:acme", "line 3: \"030555\" is invalid: expected + and"),
+        ("30555100,,trunk:acme", "line 3: \"30555100\" has no +"),
+        ("4.96E+09,,trunk:acme", "line 3: \"4.96E+09\" is in scientific notation"),
+        ("+4960101-109,,trunk:acme", "line 3: \"+4960101-109\" is invalid"),
         ("+4960101,,acme", "line 3: \"acme\" is invalid: expected user:"),
         ("+49601XX,,trunk:acme", "line 3: +4960100 is also on line 1"),
         ("+4960101,,trunk:gone", "line 3: trunk:gone does not exist"),
@@ -94,7 +97,7 @@ fn rerouting_and_removing_are_destructive_and_split_ranges() {
     let NumberPlan { table: next, counts, effects } = rerouted.unwrap();
     assert_eq!(effects, ["reroutes +4930110 from pbx:acme@h to user:acme1@h"]);
     assert_eq!((counts.added, counts.changed, next.unwrap().count()), (1, 1, 6));
-    let remove = |range: &str| plan(&table(), None, NumberChange::Remove(range.parse().unwrap()));
+    let remove = |range: &str| plan(&table(), None, Ok(NumberChange::Remove(range.parse().unwrap())));
     let removed = remove("+4930150..+4940999").unwrap();
     assert_eq!(removed.effects.len(), 3, "two tenants and a forwarded number: {removed:?}");
     assert!(rows(&removed.table.unwrap()).starts_with("+4930100..+4930149,acme,pbx:acme@h\n+4950"));

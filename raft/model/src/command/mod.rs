@@ -128,6 +128,8 @@ pub enum Command {
     IsolatedCdr(NodeId, Box<crate::Cdr>),
     /// Replaces the holders of the contested addresses. Format 2.
     AddressHolders(Box<crate::holders::AddressHolders>),
+    /// A step of an import of users. It needs format 2.
+    UserImport(Box<crate::user_import::UserImportCommand>),
 }
 
 impl Command {

@@ -355,4 +355,7 @@ pub enum Rejection {
     /// The state of the conference does not allow the order.
     #[error("{reason}")]
     ConferenceConflict { reason: String },
+    /// Chunks of an import are missing, because it was discarded as abandoned.
+    #[error("the import of users took too long and was discarded: try again")]
+    UsersNotStaged,
 }

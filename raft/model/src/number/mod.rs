@@ -140,7 +140,7 @@ impl StagedNumbers {
     /// Returns whether the proposer has stopped without activating or discarding the change.
     #[must_use]
     pub fn is_abandoned(&self, now: Millis) -> bool {
-        now.since(self.touched_at) >= crate::limits::STAGED_ABANDONED_MS
+        now.since(self.touched_at) >= crate::limits::STAGED_IDLE_MS
     }
 
     /// Returns whether small changes are to wait for this one.

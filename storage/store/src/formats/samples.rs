@@ -521,6 +521,17 @@ pub(crate) fn location() -> LocationRecord {
     }
 }
 
+fn user_import_commands(at: Millis) -> [(&'static str, Command); 3] {
+    use holdline_model::user_import::{ImportedUser, UserChunk, UserImportCommand as Step};
+    let chunk = UserChunk(vec![ImportedUser { record: user(), replace: true, is_md5_only: true }]);
+    [
+        ("stage_users", Step::Stage { change: 7, index: 1, chunks: 2, chunk, at }),
+        ("move_users", Step::Move { change: 7, index: 1, at }),
+        ("discard_users", Step::Discard { change: 7 }),
+    ]
+    .map(|(name, step)| (name, Command::UserImport(Box::new(step))))
+}
+
 fn registrar_commands() -> Vec<(&'static str, Command)> {
     let put = PutUser { record: user(), replace: true };
     let remove = BindingChange::Remove { key: "k".to_owned() };
@@ -786,6 +797,7 @@ pub(crate) fn commands() -> Vec<(&'static str, Command)> {
     all.extend(membership_commands(at));
     all.extend(closing_call(&all));
     all.extend(registrar_commands());
+    all.extend(user_import_commands(at));
     all.extend(cdr_commands(at));
     all.extend(access::commands());
     all.extend(customer::commands());
@@ -854,6 +866,7 @@ pub(crate) fn replies() -> Vec<Reply> {
         Rejection::ConfigVersion { proposed: 4, current: 5 },
         Rejection::TenantsChanged,
         Rejection::TenantsNotStaged,
+        Rejection::UsersNotStaged,
         Rejection::ProfileInUse { profile: "p".into(), tenants: 3 },
         Rejection::UnknownProfile { tenant: "a".into(), profile: "p".into() },
         Rejection::OverLimit { what: "x".to_owned(), limit: 3 },

@@ -92,6 +92,9 @@ fn add_keyed_records(golden: &mut Golden) {
     keyed::<model::UserCount>(golden);
     keyed::<model::ban::ManualBans>(golden);
     keyed::<model::holders::AddressHolders>(golden);
+    keyed::<model::user_import::UserImport>(golden);
+    keyed::<model::user_import::UserChunk>(golden);
+    keyed::<model::user_import::Md5Domain>(golden);
     keyed::<model::isolated::IsolatedCdrs>(golden);
     keyed::<model::event::Event>(golden);
     keyed::<model::limit::TrunkPeers>(golden);
