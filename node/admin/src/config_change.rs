@@ -147,6 +147,10 @@ impl<'a> ChangeRequest<'a> {
         }
     }
 
+    pub(crate) const fn is_dry_run(&self) -> bool {
+        self.query.dry_run
+    }
+
     /// Returns whether a PUT must not replace an existing resource.
     pub(crate) fn only_adds(&self) -> bool {
         self.headers.if_none_match.is_some() || self.query.replace == Some(false)

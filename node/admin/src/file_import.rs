@@ -46,6 +46,13 @@ impl FileImports {
         Self { turn: Arc::default(), idle_timeout, progress }
     }
 
+    /// Waits for earlier imports to end.
+    pub(crate) async fn turn(&self) -> Turn<'_> {
+        let turn = Turn { _guard: self.turn.lock().await, progress: &self.progress };
+        self.progress.begin();
+        turn
+    }
+
     /// Waits for earlier imports to end, and then reads a file of at most `limit` bytes. The next
     /// import waits until the guard is dropped.
     pub(crate) async fn receive(
@@ -53,8 +60,7 @@ impl FileImports {
         body: Body,
         limit: usize,
     ) -> Result<(Turn<'_>, Vec<u8>), Problem> {
-        let turn = Turn { _guard: self.turn.lock().await, progress: &self.progress };
-        self.progress.begin();
+        let turn = self.turn().await;
         let file = read(body, self.idle_timeout, limit, &self.progress).await?;
         self.progress.set("checking the file", 0, 0);
         Ok((turn, file))

@@ -110,7 +110,7 @@ impl Default for AdminLimits {
             body_bytes: 16 << 10,
             config_bytes: 2 << 20,
             exports: 32,
-            export_bytes_per_s: 16 << 20,
+            export_bytes_per_s: 64 << 20,
         }
     }
 }

@@ -67,6 +67,14 @@ pub fn parse(text: &str) -> Option<Millis> {
     u64::try_from(time.unix_timestamp_nanos() / 1_000_000).ok().map(Millis)
 }
 
+/// Returns the first day of a month such as `2026-12`, and that of the next.
+#[must_use]
+pub fn month(text: &str) -> Option<(String, String)> {
+    let first = format!("{text}-01");
+    let later = format(parse(&first).filter(|_| is_date(&first))?.plus_ms(32 * 86_400_000));
+    Some((first, format!("{}-01", later.get(..7)?)))
+}
+
 /// Returns whether a text that [`parse`] accepts is a date without a time.
 #[must_use]
 pub fn is_date(text: &str) -> bool {

@@ -74,18 +74,6 @@ pub(crate) enum CliError {
     /// A key file or a support bundle could not be read or written.
     #[error("{}: {error}", .path.display())]
     KeyFile { path: std::path::PathBuf, error: std::io::Error },
-    #[error(
-        "{}, line {line}: expected user@domain,password or user@domain,password,tenant; no users were imported", .path.display()
-    )]
-    Line {
-        path: std::path::PathBuf,
-        /// Line number, starting at 1.
-        line: usize,
-    },
-    #[error(
-        "{}, line {line}: {aor} is already on line {first}; remove one of them. No users were imported", .path.display()
-    )]
-    DuplicateUser { path: std::path::PathBuf, aor: String, line: usize, first: usize },
     #[error("--if-version, --confirm and --comment apply to one tenant; remove them one at a time")]
     SeveralTenants,
     #[error("alarm {0} is not active; see: holdline alarm list")]
@@ -128,9 +116,7 @@ impl CliError {
             | Self::SeveralTenants
             | Self::Password { .. }
             | Self::NotWatchable
-            | Self::NoTerminal
-            | Self::DuplicateUser { .. }
-            | Self::Line { .. } => USAGE,
+            | Self::NoTerminal => USAGE,
             Self::WaitTimeout { .. } => WAIT_TIMEOUT,
             Self::Client(ClientError::Unreachable { .. }) => UNREACHABLE,
             Self::Client(error) if error.is_not_found() => NOT_FOUND,

@@ -14,6 +14,7 @@ mod human;
 mod local;
 mod monitor;
 pub mod output;
+mod progress;
 mod repeat;
 mod running;
 mod target;

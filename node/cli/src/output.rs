@@ -37,7 +37,7 @@ impl Console {
         let is_terminal = io::stdout().is_terminal();
         let is_interactive = io::stdin().is_terminal() && io::stderr().is_terminal();
         let input = is_interactive.then(|| Box::new(BufReader::new(io::stdin())) as Box<_>);
-        Self { out: Box::new(io::stdout()), err: Box::new(io::stderr()), is_terminal, input }
+        Self { out: Box::new(io::BufWriter::with_capacity(64 << 10, io::stdout())), err: Box::new(io::stderr()), is_terminal, input }
     }
 
     /// Returns a non-interactive console that writes to `out` and `err`, without colours.
@@ -135,6 +135,11 @@ impl Console {
             return self.record(String::from_utf8_lossy(bytes).trim_end_matches(['\r', '\n']));
         }
         open(self.out.write_all(bytes))
+    }
+
+    /// Returns whether standard output is a terminal.
+    pub(crate) const fn is_terminal(&self) -> bool {
+        self.is_terminal
     }
 
     /// Flushes standard output. Returns false if the pipe is closed.

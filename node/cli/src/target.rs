@@ -220,13 +220,13 @@ impl ClusterTarget {
         output: &mut Console,
         request: impl Fn(bool, Option<u64>) -> Request<T>,
     ) -> Result<Response<T>, CliError> {
-        let problem = match client.send(request(self.yes, None)) {
+        let problem = match crate::progress::send(client, request(self.yes, None)) {
             Err(ClientError::Rejected(problem)) if problem.needs_confirmation() => problem,
             other => return Ok(other?),
         };
         let effects: Vec<_> = problem.detail.lines().collect();
         self.confirm(&format!("This {}. Continue?", effects.join("; ")), output)?;
-        Ok(client.send(request(true, problem.version))?)
+        Ok(crate::progress::send(client, request(true, problem.version))?)
     }
 }
 

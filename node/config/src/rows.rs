@@ -2,6 +2,7 @@
 //! `before` is empty for a new row. The results are not validated: see [`crate::TenantRow::parse`].
 
 mod import;
+mod table;
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -11,7 +12,7 @@ use holdline_model::tenant::unqualified;
 use toml::de::DeTable;
 use toml_edit::{Array, DocumentMut, Item, value};
 
-pub use self::import::{ImportedRow, split};
+pub use self::import::{ImportedRow, ImportedRows, split};
 use crate::edit::{ConfigEdit, ConfigSection, EditError, ResourceChange};
 use crate::error::{ConfigError, ROW};
 use crate::history::PlanError;

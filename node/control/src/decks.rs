@@ -13,7 +13,7 @@ use holdline_deck::{
     DeckImport, DeckLayout, ImportError, ImportReport, Importer, RateChanges, RateTable,
 };
 use holdline_model::deck::{CHUNK_BYTES, DeckCommand, RatesChunk, RatesId, StoredRates};
-use holdline_model::{Command, Millis, Name};
+use holdline_model::{Command, Format, Millis, Name};
 use holdline_replica::{Replica, ReplicaError};
 use holdline_routing::Routing;
 use holdline_switch::active_config::ActiveConfig;
@@ -51,6 +51,8 @@ pub struct DeckUpload {
     pub layout: DeckLayout,
     /// The rates that the file replaces.
     pub before: Arc<RateTable>,
+    /// Their ID, if the deck has had an import.
+    pub stored_as: Option<RatesId>,
     /// Whether the file lists only changes to `before`.
     pub is_merge: bool,
     /// The time of the import.
@@ -70,20 +72,29 @@ pub struct ImportedRates {
     pub report: ImportReport,
     /// The differences from the previous rates.
     pub changes: RateChanges,
+    /// The previous rates.
+    pub before: Arc<RateTable>,
+    /// The parts of `before` and of `table` in which they can differ.
+    pub parts: [Arc<RateTable>; 2],
 }
 
 impl DeckUpload {
     /// Parses the file. This takes seconds for a million rows.
-    fn import(self, canceled: &AtomicBool) -> Result<ImportedRates, ImportError> {
-        let Self { file, layout, before, is_merge, now } = self;
-        let canceled = Some(canceled);
-        let importer = Importer { layout, before: Some(&before), is_merge, now, canceled };
+    fn import(self, format: Format, canceled: &AtomicBool) -> Result<ImportedRates, ImportError> {
+        let Self { file, layout, before, stored_as, is_merge, now } = self;
+        let stored_as = stored_as.filter(|_| format >= Format::V2);
+        let importer = Importer { layout, before: Some(&before), stored_as, is_merge, now, canceled: Some(canceled) };
         let DeckImport { table, report } = importer.import(&file)?;
         drop(file);
         let bytes = Bytes::from(table.encode());
-        let changes = before.changes(&table, now);
         let id = holdline_deck::rates_id(&bytes);
-        Ok(ImportedRates { id, bytes, table: Arc::new(table), report, changes })
+        let parts = stored_as.and_then(|old| before.differing_parts(old, &table));
+        // A layer that changes nothing must not become a version.
+        let unchanged = stored_as.filter(|_| parts.as_ref().is_some_and(|[old, new]| old == new));
+        let table = if unchanged.is_some() { Arc::clone(&before) } else { Arc::new(table) };
+        let parts = parts.map_or_else(|| [&before, &table].map(Arc::clone), |parts| parts.map(Arc::new));
+        let changes = parts[0].changes(&parts[1], now);
+        Ok(ImportedRates { id: unchanged.unwrap_or(id), bytes, table, report, changes, before, parts })
     }
 }
 
@@ -131,7 +142,7 @@ impl Decks {
         };
         let guard = CancelOnDrop::default();
         let canceled = Arc::clone(&guard.0);
-        self.replica.run_low_priority(move |_| upload.import(&canceled).map(shared)).await
+        self.replica.run_low_priority(move |state| upload.import(state.format(), &canceled).map(shared)).await
     }
 
     /// Commits rates in chunks, slowly enough not to delay calls. A retry resumes after the last
@@ -146,12 +157,14 @@ impl Decks {
         let stored = self.replica.read(move |state| state.keyed::<StoredRates>(&id.0)).await?;
         let staged = stored.map_or(0, |stored| usize::from(stored.staged));
         for (index, part) in (0..chunks).zip(parts).skip(staged) {
+            self.replica.progress.set("replicating", index.into(), chunks.into());
             let chunk = RatesChunk(rates.bytes.slice_ref(part));
             let at = self.replica.clock.now();
             let stage = DeckCommand::Stage { id, deck: deck.clone(), chunks, index, chunk, at };
             let pause = stage_chunk(&self.replica, &Command::Deck(Box::new(stage))).await?;
             tokio::time::sleep(pause).await;
         }
+        self.replica.progress.set("activating", 0, 0);
         self.pin([id], self.newest_version() + 1).await?;
         tokio::time::sleep(LOAD_PER_CHUNK * u32::from(chunks)).await;
         Ok(())

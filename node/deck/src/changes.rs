@@ -74,6 +74,12 @@ impl RateTable {
         bounds.all(|bound| bound <= from || to < bound)
     }
 
+    /// Returns the latest effective date of its rates.
+    #[must_use]
+    pub fn last_start(&self) -> Millis {
+        self.tariffs.iter().map(|tariff| tariff.from).max().unwrap_or_default()
+    }
+
     /// Compares this table with one that replaces it at the time `at`.
     #[must_use]
     pub fn changes(&self, new: &Self, at: Millis) -> RateChanges {

@@ -40,6 +40,31 @@ impl Steps {
 }
 
 impl SpecialPrice {
+    /// Returns the terms of a tariff, if it has one price for all calls.
+    #[must_use]
+    pub fn of(tariff: &Tariff) -> Option<Self> {
+        let [price, ..] = tariff.rates;
+        let priced = (tariff.status == RateStatus::Priced).then_some(tariff);
+        let is_plain = tariff.rates == [price; 3] && (tariff.origin, tariff.band) == (0, 0) && tariff.status != RateStatus::Deleted;
+        is_plain.then(|| Self {
+            per_minute: priced.map(|_| price),
+            steps: priced.map(|tariff| Steps(tariff.minimum_s, tariff.increment_s)),
+            connect_fee: priced.map(|tariff| tariff.connect_fee),
+        })
+    }
+
+    /// Returns a file that, when it is merged, gives a prefix this price, or deletes it.
+    #[must_use]
+    pub fn file(prefix: crate::DialPrefix, price: Option<Self>) -> String {
+        let prefix = if prefix.len() == 0 { "*".to_owned() } else { format!("+{prefix}") };
+        let Some(Self { per_minute: Some(rate), steps, connect_fee }) = price else {
+            return format!("prefix,rate,status\n{prefix},0.0,{}\n", if price.is_some() { BLOCKED } else { "deleted" });
+        };
+        let optional = [steps.map(|steps| (",increment", format!(",{steps}"))), connect_fee.map(|fee| (",connect fee", format!(",{fee}")))];
+        let (headings, cells): (String, String) = optional.into_iter().flatten().unzip();
+        format!("prefix,rate{headings}\n{prefix},{rate}{cells}\n")
+    }
+
     /// Returns its tariff, with the omitted terms of `usual`.
     pub(crate) fn tariff(self, usual: Option<&Tariff>) -> Tariff {
         let Some(price) = self.per_minute else {

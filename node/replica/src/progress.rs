@@ -18,7 +18,7 @@ pub struct ProgressStep {
 impl Progress {
     /// Starts to follow a request.
     pub fn begin(&self) {
-        self.with(|step| *step = Some(ProgressStep { name: "receiving the file", done: 0, total: 0 }));
+        self.with(|step| *step = Some(ProgressStep { name: "starting", done: 0, total: 0 }));
     }
 
     /// Has no effect unless a request is followed.

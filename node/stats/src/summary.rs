@@ -236,6 +236,17 @@ impl Summary {
         if self.sums.len() > MAX_ROWS { Err(SummaryError::TooManyRows) } else { Ok(()) }
     }
 
+    /// Replaces the two trunks of each row with its carrier, as the outbound trunk: the one that took the
+    /// calls, or else the one that delivered them.
+    pub fn join_carriers(&mut self, is_carrier: impl Fn(&Name) -> bool) {
+        for ((at, group), totals) in std::mem::take(&mut self.sums) {
+            let trunks = [CdrDimension::Trunk, CdrDimension::TrunkIn].map(|dimension| group.value(dimension).cloned());
+            let carrier = trunks.into_iter().flatten().find(&is_carrier);
+            let group = group.with(CdrDimension::TrunkIn, None).with(CdrDimension::Trunk, carrier);
+            self.sums.entry((at, group)).or_default().merge(&totals);
+        }
+    }
+
     /// Returns the rows, ordered by time and then by name. A query without groups has none.
     #[must_use]
     pub fn rows(&self) -> Vec<SummaryRow> {

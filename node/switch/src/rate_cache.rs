@@ -62,14 +62,22 @@ impl RateCache {
 
     /// Returns a rate table with markups added to its prices.
     pub fn marked_up(&self, id: RatesId, markups: &[Markup]) -> Result<Arc<RateTable>, RatesError> {
-        if markups.is_empty() {
-            return self.table(id);
+        let Some((last, earlier)) = markups.split_last() else { return self.table(id) };
+        if *last == Markup::default() {
+            return self.marked_up(id, earlier);
         }
         let key = (id, markups.to_vec());
         if let Some(table) = self.marked_up.lock().get(&key).and_then(Weak::upgrade) {
             return Ok(table);
         }
-        let table = Arc::new(self.table(id)?.marked_up(markups));
+        let table = Arc::new(match last.prices.as_slice() {
+            [] => self.marked_up(id, earlier)?.marked_up(last),
+            // Decks that differ only in their special prices share the rest.
+            prices => {
+                let usual = Markup { prices: Vec::new(), ..*last };
+                RateTable::with_special_prices(self.marked_up(id, &[earlier, &[usual]].concat())?, prices)
+            }
+        });
         let mut tables = self.marked_up.lock();
         tables.retain(|_, table| table.strong_count() > 0);
         tables.insert(key, Arc::downgrade(&table));
@@ -113,8 +121,11 @@ impl RateCache {
             let chunk = self.state.keyed::<RatesChunk>(&id.chunk_key(index))?;
             bytes.extend_from_slice(&chunk.ok_or(RatesError::Missing(id))?.0);
         }
-        let table =
-            if rates_id(&bytes) == id { RateTable::decode(&bytes) } else { Err(CorruptRates) };
+        let table = match RateTable::root_of(&bytes) {
+            _ if rates_id(&bytes) != id => Err(CorruptRates),
+            Some(root) => self.table(root)?.decode_layer(&bytes),
+            None => RateTable::decode(&bytes),
+        };
         Ok(self.share(id, Arc::new(table.map_err(|cause| RatesError::Corrupt(id, cause))?)))
     }
 }

@@ -180,6 +180,7 @@ impl Switch {
             pulses: Pulses::default(),
             push,
             media: Arc::default(),
+            relay: parts.media.as_ref().map(|media| Arc::clone(&media.relay)),
             auth_tokens,
             recordings,
             recorder,

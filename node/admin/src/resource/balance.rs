@@ -115,7 +115,7 @@ impl Balances {
 
     /// Commits a top-up, and returns the ledger's entry for its key and whether this one created it.
     /// Only apply knows that, because two requests in the same millisecond can be identical.
-    async fn commit(&self, top_up: &TopUp) -> Result<(LedgerEntry, bool), ReplicaError> {
+    pub(super) async fn commit(&self, top_up: &TopUp) -> Result<(LedgerEntry, bool), ReplicaError> {
         let reply = self.replica.raft.propose(&Command::TopUp(Box::new(top_up.clone()))).await?;
         let is_new = reply != holdline_model::Reply::Count(0);
         if is_new {
@@ -163,7 +163,7 @@ fn check_total(total: Money) -> Result<(), Problem> {
     Err(BadRequest::problem(detail, "check the amount"))
 }
 
-fn to_problem(error: ReplicaError) -> Problem {
+pub(super) fn to_problem(error: ReplicaError) -> Problem {
     let detail = error.to_string();
     match error {
         ReplicaError::Rejected(Rejection::TopUpKeyUsed { .. }) => {

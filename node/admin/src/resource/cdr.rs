@@ -17,12 +17,12 @@ use futures::stream;
 use holdline_api::kind::BadRequest;
 use holdline_api::{
     CSV_HEADER, CdrApi, CdrPageView, CdrView, CdrsQuery, ExportFormat, ExportQuery, InterimQuery,
-    LOST_HEADER, LostCdrsView, NEXT_CURSOR_HEADER, PageView, Problem, RESTORED_HEADER, Raw, Reply,
+    LOST_HEADER, LostCdrsView, NEXT_CURSOR_HEADER, PageView, Problem, RESTORED_HEADER, Raw, Reply, STATEMENT_HEADER,
 };
 use holdline_control::{ClusterApiError, Control};
 use holdline_delivery::Cursors;
 use holdline_model::{
-    CallId, Cdr, CdrCursor, CdrFilter, CdrId, CdrRange, CursorKind, HistoryKind, Name,
+    CallId, Cdr, CdrCursor, CdrFilter, CdrId, CdrRange, CursorKind, HistoryKind, Name, TransferKind,
 };
 use holdline_replica::{Page, Replica, ReplicaError};
 use holdline_storage::{CdrQuery, CdrReadError};
@@ -37,9 +37,10 @@ use crate::view::View;
 use crate::{AdminLimits, Caller, params};
 
 const NDJSON: &str = "application/x-ndjson";
+const CSV: &str = "text/csv; charset=utf-8; header=present";
 
-/// The CDRs that an export reads at once: about 100 KiB, which takes under a millisecond to format.
-const EXPORT_PAGE: usize = 128;
+/// The CDRs that an export reads at once: about 400 KiB.
+const EXPORT_PAGE: usize = 512;
 
 /// The approximate length of a line of an export.
 const LINE_BYTES: usize = 768;
@@ -167,12 +168,12 @@ impl CdrApi<Context> for Cdrs {
             turn: Arc::clone(&self.export_turn),
             _permit: permit,
         };
-        let has_header = query.format == ExportFormat::Csv && resumed_after.is_none();
-        let body = export.start(if has_header { CSV_HEADER } else { "" }).await?;
-        let media_type = match query.format {
-            ExportFormat::Jsonl => NDJSON,
-            ExportFormat::Csv => "text/csv; charset=utf-8; header=present",
+        let (media_type, header_line) = match query.format {
+            ExportFormat::Jsonl => (NDJSON, ""),
+            ExportFormat::Csv => (CSV, CSV_HEADER),
+            ExportFormat::Statement => (CSV, STATEMENT_HEADER),
         };
+        let body = export.start(if resumed_after.is_none() { header_line } else { "" }).await?;
         let mut reply = Reply::raw(([(header::CONTENT_TYPE, media_type)], body));
         if after.is_some_and(|after| after.index < generation) {
             reply = reply.header(RESTORED_HEADER, generation);
@@ -302,7 +303,10 @@ impl CdrExport {
         self.search.limit = limit;
         let Page { mut items, next } = self.replica.cdrs(&self.search).await?;
         let filter = self.cursors.follow_renames(&self.filter)?;
-        items.retain(|cdr| filter.matches(cdr));
+        let is_listed = |cdr: &Cdr| {
+            self.format != ExportFormat::Statement || (cdr.answered_at.is_some() && cdr.details.kind != Some(TransferKind::Surplus))
+        };
+        items.retain(|cdr| filter.matches(cdr) && is_listed(cdr));
         // The page may have skipped a range that the header does not name. The client resumes, and
         // gets a new header.
         let retention = self.replica.state.cdr_retention();
@@ -312,7 +316,8 @@ impl CdrExport {
         self.remaining -= items.len() as u64;
         self.has_ended = next.is_none();
         self.search.after = next.or(self.search.after);
-        let lines = lines(self.format, &items, &self.view)?;
+        let (format, view) = (self.format, self.view.clone());
+        let lines = self.replica.run(move |_| lines(format, &items, &view)).await??;
         let pause = (lines.len() as u64).saturating_mul(1_000_000) / self.bytes_per_s.max(1);
         // Pause at least as long as the read took, so that an export uses at most half a core.
         let took = began.elapsed();
@@ -438,7 +443,8 @@ fn lines(format: ExportFormat, cdrs: &[Cdr], view: &View) -> Result<Vec<u8>, Rep
         match format {
             ExportFormat::Jsonl => serde_json::to_writer(&mut lines, &shown)
                 .map_err(|error| ReplicaError::Unreadable(Box::new(error)))?,
-            ExportFormat::Csv => lines.extend_from_slice(shown.csv().as_bytes()),
+            ExportFormat::Csv => shown.write_csv(&mut lines),
+            ExportFormat::Statement => shown.write_statement(&mut lines),
         }
         lines.push(b'\n');
     }

@@ -12,7 +12,9 @@ use holdline_stats::{
     SummaryQuery,
 };
 use holdline_storage::CdrQuery;
+use holdline_switch::active_config::ActiveConfig;
 use holdline_switch::stats::StatsService;
+use tokio::sync::watch;
 
 use super::retention::lost_between;
 use super::stats::destination;
@@ -22,7 +24,11 @@ use crate::{Caller, params};
 /// The number of CDRs that a summary reads at once.
 const PAGE_CDRS: usize = 1_000;
 
+/// The dimension that stands for both trunks.
+const CARRIER: &str = "carrier";
+
 pub(super) struct CdrSummaries {
+    config: watch::Receiver<Arc<ActiveConfig>>,
     replica: Replica,
     stats: Arc<StatsService>,
 }
@@ -33,10 +39,17 @@ impl CdrSummaryApi<Context> for CdrSummaries {
         Context { caller, .. }: &Context,
         query: SummaryParams,
     ) -> Result<SummaryView, Problem> {
+        let has_carrier = query.by.iter().flat_map(|by| by.split(',')).any(|word| word == CARRIER);
         let query = summary_query(query, caller, params::billing_days(&self.replica)?)?;
         let summary = self.stats.read(move |reader| reader.summary(query)).await;
         let mut summary = summary.map_err(ReplicaError::from)?.map_err(too_large)?;
         self.fill_gaps(&mut summary).await?;
+        if has_carrier {
+            let routing = Arc::clone(&self.config.borrow().routing);
+            // A trunk that has been removed may have been a carrier.
+            let is_customer = |name: &Name| routing.trunk(name).is_some() && !routing.is_carrier(name);
+            summary.join_carriers(|name| name.as_str() != holdline_call::USERS && !is_customer(name));
+        }
         let retention = self.replica.state.cdr_retention();
         if let Some(gap_start) = summary.gaps.first().map(|gap| gap.start)
             && retention.purged > 0
@@ -60,7 +73,7 @@ impl CdrSummaryApi<Context> for CdrSummaries {
 
 impl CdrSummaries {
     pub(super) fn new(control: &Control) -> Self {
-        Self { replica: control.replica.clone(), stats: Arc::clone(&control.switch.stats) }
+        Self { config: control.switch.config.clone(), replica: control.replica.clone(), stats: Arc::clone(&control.switch.stats) }
     }
 
     /// Adds the CDRs of the periods that no rollup covers. Dropping the future stops the work after
@@ -108,6 +121,8 @@ fn summary_query(
         let mut steps = ["minute", "hour", "day"].into_iter().zip(Resolution::ALL);
         if let Some((_, resolution)) = steps.find(|(name, _)| *name == word) {
             step = Some(step.map_or(resolution, |other| other.min(resolution)));
+        } else if word == CARRIER {
+            by.extend([CdrDimension::Trunk, CdrDimension::TrunkIn]);
         } else {
             by.push(dimension(word)?);
         }
@@ -127,7 +142,7 @@ fn dimension(word: &str) -> Result<CdrDimension, Problem> {
     CdrDimension::ALL.into_iter().find(|dimension| dimension.as_str() == word).ok_or_else(|| {
         BadRequest::problem(
             format!("unknown dimension \"{}\"", params::shortened(word)),
-            "group by tenant, trunk, trunk_in, destination, prefix, user, day, hour or minute",
+            "group by tenant, carrier, trunk, trunk_in, destination, prefix, user, day, hour or minute",
         )
     })
 }

@@ -10,13 +10,13 @@ use futures::{StreamExt as _, stream};
 use holdline_api::kind::{BadRequest, ConfigChanged, InvalidDeck, NotFound};
 use holdline_api::{
     ConfigChangedView, ConfigQuery, DeckApi, DeckChangedView, DeckExportQuery, DeckMarkupBody,
-    DeckQuery, DeckRateView, DeckVersionView, DeckView, PageView, Problem, RateQuery, RatedCall,
+    DeckPriceBody, DeckRowView, DeckRowsQuery, DeckQuery, DeckRateView, DeckVersionView, DeckView, PageView, Problem, RateQuery, RatedCall,
     Raw, Reply, parse_query, time,
 };
 use holdline_config::{ConfigEdit, ConfigSection, NewConfig, ResourceChange};
 use holdline_control::{ActiveDeck, Configuration, Control, DeckUpload, Decks, ImportedRates};
 use holdline_deck::{
-    DeckLayout, DialPrefix, Jurisdiction, MAX_FILE_BYTES, Markup, RateChanges, RateTable,
+    DeckLayout, DialPrefix, Headings, ImportError, Jurisdiction, MAX_FILE_BYTES, Markup, RateChanges, RateTable, SpecialPrice,
 };
 use holdline_model::Name;
 use holdline_model::deck::{KEPT_RATES, RatesId, StoredRates};
@@ -25,6 +25,7 @@ use holdline_storage::{StateError, StateReader};
 use holdline_switch::active_config::ActiveConfig;
 use tokio::sync::watch;
 
+use super::deck_changes;
 use crate::config_change::ChangeRequest;
 use crate::dispatch::Context;
 use crate::file_import::FileImports;
@@ -49,6 +50,10 @@ const DECK_PARAMETERS: &[&str] = &[
     "weekend",
     "origins",
     "sheet",
+    "ignore",
+    "increment",
+    "scale",
+    "decimal",
 ];
 
 pub(super) struct RateDecks {
@@ -81,7 +86,7 @@ impl DeckApi<Context> for RateDecks {
         let layout = layout(&query)?;
         let options = config_query(&context.head.uri)?;
         let is_dry_run = options.dry_run;
-        let mut request = ChangeRequest::new(&self.configuration, context, options);
+        let request = ChangeRequest::new(&self.configuration, context, options);
         let (_turn, file) = self.imports.receive(file, MAX_FILE_BYTES).await?;
         let active = self.decks.active().await?;
         let known = find(active.decks, &name).ok();
@@ -102,27 +107,71 @@ impl DeckApi<Context> for RateDecks {
         let (mut saved, before) =
             known.map(|deck| (deck.config.layout, deck.table)).unwrap_or_default();
         saved.sheet.take_if(|_| is_merge);
-        let upload =
-            DeckUpload { file, layout: layout.or(saved), before, is_merge, now: active.now };
-        let rates = self.decks.import(upload).await?.map_err(|error| {
-            let next_step = "nothing was changed; see docs/how-to/import-a-rate-deck.md";
-            InvalidDeck::problem(error.to_string(), next_step)
-        })?;
+        saved.increment.take_if(|_| is_merge);
+        let upload = DeckUpload { file, layout: layout.or(saved), before, stored_as: base, is_merge, now: active.now };
+        let rates = self.decks.import(upload).await?.map_err(invalid)?;
+        if !rates.report.doubts.is_empty() {
+            return Err(invalid(ImportError::Doubts(rates.report.doubts)));
+        }
         let keys = keys(query, &rates);
         let change = if is_new { ResourceChange::Put(keys) } else { ResourceChange::Set(keys) };
-        let to = edit(name.clone(), change);
-        if !is_dry_run {
-            // Plan first, so that rates are not staged for a change that will be rejected.
-            request.check(to.clone()).await?;
-            self.decks.stage(name.as_str().into(), &rates).await?;
-            request.expect_by_default(self.version_with(&name, base).await?);
-        }
-        let mut config = request.apply(to).await?;
-        if !config.changes.is_empty() {
-            config.changes.extend(describe_changes(&rates));
-        }
+        let config = self.activate(request, &name, change, &rates, base).await?;
+        let prices = match base {
+            Some(_) => Some(deck_changes::describe(&self.replica, &name, &rates, is_dry_run).await?),
+            None => None,
+        };
         let version = config.version;
-        Ok(Reply::new(DeckChangedView { file: rates.report.into(), config }).etag(version))
+        Ok(Reply::new(DeckChangedView { file: rates.report.into(), prices, config }).etag(version))
+    }
+
+    async fn put_deck_price(
+        &self,
+        context: &Context,
+        name: String,
+        prefix: String,
+        query: ConfigQuery,
+        DeckPriceBody { price }: DeckPriceBody,
+    ) -> Result<Reply<ConfigChangedView>, Problem> {
+        let prefix: DialPrefix = parse("prefix", &prefix, "4915")?;
+        let request = ChangeRequest::new(&self.configuration, context, query);
+        let _turn = self.imports.turn().await;
+        let active = self.decks.active().await?;
+        let ActiveDeck { config, table } = find(active.decks, &name)?;
+        if config.base.is_some() {
+            let own = config.markups.last().map_or(&[][..], |markup| &markup.prices);
+            let others = own.iter().copied().filter(|(other, _)| *other != prefix);
+            let keys = BTreeMap::from([("prices".to_owned(), special_prices(others.chain(price.map(|price| (prefix, price)))))]);
+            let mut request = request;
+            request.expect_by_default(active.version);
+            return request.make(edit(name, ResourceChange::Set(keys))).await;
+        }
+        let layout = DeckLayout { currency: config.layout.currency, ..DeckLayout::default() };
+        let file = SpecialPrice::file(prefix, price).into_bytes();
+        let upload = DeckUpload { file, layout, before: table, stored_as: config.rates, is_merge: true, now: active.now };
+        let rates = self.decks.import(upload).await?.map_err(invalid)?;
+        let keys = BTreeMap::from([("rates".to_owned(), Some(rates.id.to_string().into()))]);
+        let mut changed = self.activate(request, &name, ResourceChange::Set(keys), &rates, config.rates).await?;
+        if !changed.changes.is_empty() {
+            changed.changes.extend(rates.report.preview.iter().filter_map(|line| Some(line.split_once(": ")?.1.to_owned())));
+        }
+        changed.warnings.extend(rates.report.warnings);
+        let version = changed.version;
+        Ok(Reply::new(changed).etag(version))
+    }
+
+    async fn list_deck_rates(&self, _: &Context, name: String, query: DeckRowsQuery) -> Result<PageView<DeckRowView>, Problem> {
+        let ActiveDeck { config, table } = find(self.decks.active().await?.decks, &name)?;
+        let first = query.cursor.map_or(Ok(0), |text| parse("cursor", &text, "100"))?;
+        let limit = params::limit(query.limit)?;
+        let page = move |_: &StateReader| {
+            let table = table.flattened();
+            let own = config.markups.last().map_or(&[][..], |markup| &markup.prices);
+            let is_special = |prefix| own.iter().any(|(other, _)| *other == prefix);
+            let mut found = table.search(query.search.as_deref().unwrap_or_default(), first);
+            let items = found.by_ref().take(limit).map(|(_, rate)| DeckRowView::new(&rate, is_special(rate.prefix))).collect();
+            PageView { items, next: found.next().map(|(position, _)| position.to_string()) }
+        };
+        Ok(self.replica.run(page).await?)
     }
 
     async fn put_deck_markup(
@@ -132,7 +181,8 @@ impl DeckApi<Context> for RateDecks {
         query: ConfigQuery,
         body: DeckMarkupBody,
     ) -> Result<Reply<ConfigChangedView>, Problem> {
-        if find(self.decks.active().await?.decks, &name).is_ok_and(|deck| deck.config.has_costs()) {
+        let known = find(self.decks.active().await?.decks, &name).ok().map(|deck| deck.config);
+        if known.as_ref().is_some_and(|deck| deck.has_costs()) {
             let detail =
                 format!("deck \"{name}\" has the costs of a carrier, and cannot be a markup");
             return Err(BadRequest::problem(detail, "give the sell deck another name"));
@@ -145,7 +195,9 @@ impl DeckApi<Context> for RateDecks {
         let keys = keys
             .into_iter()
             .filter_map(|(key, value)| Some((key.to_owned(), Some(toml::Value::String(value?)))));
-        let change = ResourceChange::Put(keys.collect());
+        let own = known.and_then(|mut deck| deck.markups.pop()).map(|markup| markup.prices).unwrap_or_default();
+        let prices = special_prices(own.into_iter()).map(|prices| ("prices".to_owned(), Some(prices)));
+        let change = ResourceChange::Put(keys.chain(prices).collect());
         ChangeRequest::new(&self.configuration, context, query).make(edit(name, change)).await
     }
 
@@ -193,6 +245,7 @@ impl DeckApi<Context> for RateDecks {
             }
             None => deck?.table,
         };
+        let table = self.replica.run(move |_| table.flattened()).await?;
         let head = stream::iter([table.csv_header()]);
         let parts = stream::unfold((table, 0), |(table, first)| async move {
             // Calls share these threads.
@@ -253,6 +306,29 @@ impl RateDecks {
         }
     }
 
+    /// Stages imported rates that follow the rates `base`, and makes the change that activates them.
+    async fn activate(
+        &self,
+        mut request: ChangeRequest<'_>,
+        name: &str,
+        change: ResourceChange,
+        rates: &ImportedRates,
+        base: Option<RatesId>,
+    ) -> Result<ConfigChangedView, Problem> {
+        let to = edit(name.to_owned(), change);
+        if !request.is_dry_run() {
+            // Plan first, so that rates are not staged for a change that will be rejected.
+            request.check(to.clone()).await?;
+            self.decks.stage(name.into(), rates).await?;
+            request.expect_by_default(self.version_with(name, base).await?);
+        }
+        let mut config = request.apply(to).await?;
+        if !config.changes.is_empty() {
+            config.changes.extend(describe_changes(rates));
+        }
+        Ok(config)
+    }
+
     /// Returns the active configuration version, provided that the deck still has the rates `base`.
     /// The new rates contain some of them, so an import through another node would be undone.
     async fn version_with(&self, name: &str, base: Option<RatesId>) -> Result<u64, Problem> {
@@ -293,6 +369,17 @@ fn find(decks: Vec<ActiveDeck>, name: &str) -> Result<ActiveDeck, Problem> {
     })
 }
 
+fn invalid(error: ImportError) -> Problem {
+    InvalidDeck::problem(error.to_string(), "nothing was changed; see docs/how-to/import-a-rate-deck.md")
+}
+
+/// Returns the value of the key `prices`, unless there are none.
+fn special_prices(prices: impl Iterator<Item = (DialPrefix, SpecialPrice)>) -> Option<toml::Value> {
+    let named = |prefix: DialPrefix| if prefix == DialPrefix::default() { "*".to_owned() } else { prefix.to_string() };
+    let table: toml::Table = prices.map(|(prefix, price)| (named(prefix), price.to_string().into())).collect();
+    (!table.is_empty()).then(|| table.into())
+}
+
 fn view(ActiveDeck { config, table }: ActiveDeck) -> DeckView {
     DeckView {
         name: config.name,
@@ -306,6 +393,7 @@ fn view(ActiveDeck { config, table }: ActiveDeck) -> DeckView {
         base: config.base,
         markup_percent: config.markups.last().map(|markup| markup.percent),
         markup_per_minute: config.markups.last().map(|markup| markup.per_minute),
+        special_prices: config.markups.last().map_or(0, |markup| markup.prices.len()),
         layout: config.layout,
     }
 }
@@ -387,6 +475,10 @@ fn layout(query: &DeckQuery) -> Result<DeckLayout, Problem> {
         weekend: times("weekend", &query.weekend)?,
         origins,
         sheet: query.sheet.clone(),
+        ignore: query.ignore.as_ref().map(|text| serde_json::from_str(text).unwrap_or_else(|_| Headings::One(text.clone()))),
+        increment: query.increment.as_ref().map(|text| parse("increment", text, "60/1")).transpose()?,
+        scale: query.scale.as_ref().map(|text| parse("scale", text, "0.01")).transpose()?,
+        decimal: query.decimal.as_ref().map(|text| parse("decimal", text, "comma")).transpose()?,
     })
 }
 
@@ -395,8 +487,7 @@ fn keys(query: DeckQuery, rates: &ImportedRates) -> BTreeMap<String, Option<toml
     let mut keys = toml::Table::try_from(&rates.report.layout).unwrap_or_default();
     // A sheet of changes often has other columns than the carrier's complete deck.
     if query.merge == Some(true) {
-        keys.remove("columns");
-        keys.remove("sheet");
+        keys.retain(|key, _| !["columns", "sheet", "ignore", "increment", "scale", "decimal"].contains(&key));
     }
     for (key, list) in [("trunks", &query.trunks), ("inbound_trunks", &query.inbound_trunks)] {
         let trunks = list.as_ref().map(|list| list.split_terminator(',').collect::<Vec<_>>());
@@ -409,7 +500,7 @@ fn keys(query: DeckQuery, rates: &ImportedRates) -> BTreeMap<String, Option<toml
 
 /// Summarizes how the imported rates differ from the previous ones.
 fn describe_changes(rates: &ImportedRates) -> Vec<String> {
-    let RateChanges { added, removed, increased, decreased } = rates.changes;
+    let RateChanges { added, removed, increased, decreased, .. } = rates.changes;
     let mut lines = vec![format!(
         "prefixes: {added} added, {removed} removed or blocked, {increased} increased, {decreased} decreased"
     )];

@@ -101,7 +101,8 @@ pub(crate) fn routes(options: &AdminOptions, pools: &Pools) -> Vec<Route> {
     routes.extend(api::TokenApi::routes(token::Tokens::new(control)));
     routes.extend(api::TraceApi::routes(trace::Traces::new(control)));
     routes.extend(api::TrunkApi::routes(trunk::TrunkStates::new(control)));
-    routes.extend(api::UserApi::routes(user::Users::new(control, imports)));
+    routes.extend(api::UserApi::routes(user::Users::new(control)));
+    routes.extend(api::UserImportApi::routes(user_import::UserImports::new(control, imports)));
     routes.extend(api::WebhookApi::routes(webhook::Webhooks::new(control)));
     routes.extend(config_resource::routes(control));
     routes

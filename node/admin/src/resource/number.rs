@@ -100,8 +100,8 @@ impl NumberApi<Context> for Numbers {
         file: Body,
     ) -> Result<NumbersChangedView, Problem> {
         let (_turn, file) = self.imports.receive(file, MAX_FILE_BYTES).await?;
-        let country = self.tenants.active().await.routing.country_code().unwrap_or_default();
-        let read = self.replica.run_low_priority(move |_| NumberFile::read(&file, &country));
+        let country = self.tenants.active().await.routing.country_code();
+        let read = self.replica.run_low_priority(move |_| NumberFile::read(&file, country));
         let file = read.await?.map_err(ClusterApiError::from)?;
         let understood = file.understood.clone();
         Ok(NumbersChangedView { understood, ..self.change(caller, NumberChange::Import(file), query).await? })

@@ -28,6 +28,7 @@ use tokio::sync::watch;
 use crate::dispatch::Context;
 use crate::params;
 
+#[derive(Clone)]
 pub(super) struct RouteTests {
     replica: Replica,
     config: watch::Receiver<Arc<ActiveConfig>>,
@@ -82,13 +83,9 @@ impl RouteTests {
     /// Returns where a call would be routed, and why.
     async fn explain(&self, call: TestedCall) -> Result<RouteExplanation, ReplicaError> {
         let config = Arc::clone(&self.config.borrow());
-        let trunks = Arc::clone(&self.trunks.borrow());
-        let flow = self.flow(&call, &config);
-        let ClockReading { now, offset } = self.replica.clock.read();
-        let mut engine = self.engine(&config);
-        engine.set_utc_offset(offset);
+        let tests = self.clone();
         let explained = self.replica.read(move |state| {
-            let mut found = call.explain(engine, now, flow, &trunks);
+            let mut found = tests.routed(&call, &config);
             if let Some(record) = &found.record {
                 found.limits = state.limits(|table| table.applicable_limits(record))?;
                 found.rejection = rejection_at_admission(state, record)?.or(found.rejection);
@@ -99,6 +96,15 @@ impl RouteTests {
             Ok::<_, StateError>(found)
         });
         explained.await
+    }
+
+    /// Routes a call, without regard to limits and balances. It blocks.
+    pub(super) fn routed(&self, call: &TestedCall, config: &ActiveConfig) -> RouteExplanation {
+        let trunks = Arc::clone(&self.trunks.borrow());
+        let ClockReading { now, offset } = self.replica.clock.read();
+        let mut engine = self.engine(config);
+        engine.set_utc_offset(offset);
+        call.explain(engine, now, self.flow(call, config), &trunks)
     }
 
     /// Returns a flow on which the call could have arrived at this node.
@@ -215,7 +221,7 @@ fn tested_call(body: RouteTestBody, old: Option<&Cdr>) -> Result<TestedCall, Pro
     })
 }
 
-fn uri(text: &str) -> Result<String, Problem> {
+pub(super) fn uri(text: &str) -> Result<String, Problem> {
     let uri = match text.find([':', '@']).map(|at| text[at..].starts_with(':')) {
         Some(true) => text.to_owned(),
         Some(false) => format!("sip:{text}"),

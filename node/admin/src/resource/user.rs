@@ -4,14 +4,13 @@
 
 use std::sync::Arc;
 
-use axum::body::Body;
 use hex::FromHex;
 use holdline_api::kind::{BadRequest, ChangeRejected, Forbidden, InUse};
 use holdline_api::{
     BindingQuery, LOG_INDEX, MIN_PASSWORD, PageView, Problem, RegistrationView, Reply, UserApi,
-    UserBody, UserImportQuery, UserQuery, UserView, UsersImportedView, YesQuery,
+    UserBody, UserQuery, UserView, YesQuery,
 };
-use holdline_control::{ClusterApiError, Control, Tenants};
+use holdline_control::{ClusterApiError, Control};
 use holdline_model::tenant::DEFAULT_TENANT;
 use holdline_model::{
     Aor, Command, Ha1, LocationRecord, Millis, Name, PutUser, Rejection, RemoveBindings,
@@ -24,16 +23,13 @@ use tokio::sync::watch;
 
 use super::tenant::{KnownTenants, users_of};
 use crate::dispatch::Context;
-use crate::file_import::FileImports;
 use crate::{Caller, params};
 
 #[derive(Clone)]
 pub(super) struct Users {
-    pub(super) replica: Replica,
+    replica: Replica,
     config: watch::Receiver<Arc<ActiveConfig>>,
-    pub(super) tenants: KnownTenants,
-    pub(super) rows: Arc<Tenants>,
-    pub(super) imports: FileImports,
+    tenants: KnownTenants,
 }
 
 impl UserApi<Context> for Users {
@@ -83,10 +79,6 @@ impl UserApi<Context> for Users {
             caller.audit(["password changed".to_owned()]);
         }
         Ok(Reply::new(view).header(LOG_INDEX, index))
-    }
-
-    async fn import_users(&self, context: &Context, query: UserImportQuery, file: Body) -> Result<UsersImportedView, Problem> {
-        self.import(&context.caller, query, file).await
     }
 
     async fn remove_user(
@@ -163,13 +155,11 @@ impl UserApi<Context> for Users {
 }
 
 impl Users {
-    pub(super) fn new(control: &Control, imports: FileImports) -> Self {
+    pub(super) fn new(control: &Control) -> Self {
         Self {
             replica: control.replica.clone(),
             config: control.switch.config.clone(),
             tenants: KnownTenants::new(control),
-            rows: Arc::clone(&control.tenants),
-            imports,
         }
     }
 

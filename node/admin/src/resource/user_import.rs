@@ -7,23 +7,24 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
-use holdline_api::kind::{ChangeRejected, InvalidUsers, OutcomeUnknown};
-use holdline_api::{MAX_USER_FILE_BYTES, MIN_PASSWORD, Problem, UserImportQuery, UsersImportedView};
-use holdline_control::ClusterApiError;
+use holdline_api::kind::{ChangeRejected, InvalidFile, OutcomeUnknown};
+use holdline_api::{MAX_USER_FILE_BYTES, MIN_PASSWORD, Problem, UserImportApi, UserImportQuery, UsersImportedView};
+use holdline_control::{ClusterApiError, Control, Tenants};
 use holdline_control::staging::{DiscardOnDrop, commit_idempotent, stage_chunk};
 use holdline_model::limits::MAX_USERS;
 use holdline_model::tenant::DEFAULT_TENANT;
 use holdline_model::user_import::{ImportedUser, MAX_CHUNK_USERS, UserChunk, UserImportCommand};
 use holdline_model::{Command, Format, Millis, Name, UserCount, UserRecord, counted};
-use holdline_replica::ReplicaError;
+use holdline_replica::{Replica, ReplicaError};
 use holdline_sip::digest::Algorithm;
 use holdline_storage::{StateError, StateReader};
 use holdline_switch::active_config::ActiveConfig;
 use holdline_table::PREVIEW_ROWS;
 
-use super::user::Users;
+use super::tenant::KnownTenants;
 use super::user_file::{self, ListedUser, Secret, UserFile};
-use crate::Caller;
+use crate::dispatch::Context;
+use crate::file_import::FileImports;
 
 /// What an import would do.
 #[derive(Default)]
@@ -51,8 +52,15 @@ enum Refusal {
     Unreadable(StateError),
 }
 
-impl Users {
-    pub(super) async fn import(&self, caller: &Caller, query: UserImportQuery, file: Body) -> Result<UsersImportedView, Problem> {
+pub(super) struct UserImports {
+    replica: Replica,
+    tenants: KnownTenants,
+    rows: Arc<Tenants>,
+    imports: FileImports,
+}
+
+impl UserImportApi<Context> for UserImports {
+    async fn import_users(&self, Context { caller, .. }: &Context, query: UserImportQuery, file: Body) -> Result<UsersImportedView, Problem> {
         let replica = &self.replica;
         if replica.state.format() < Format::V2 {
             let detail = "users can be imported only after the upgrade of the cluster is complete";
@@ -66,7 +74,7 @@ impl Users {
         let planned = replica.run_low_priority(move |state| {
             planner.plan(state, user_file::read(&file, unknown).map_err(Refusal::Invalid)?)
         });
-        let invalid = |detail| InvalidUsers::problem(detail, "nothing was changed; correct the file, and import it again");
+        let invalid = |detail| InvalidFile::problem(detail, "nothing was changed; correct the file, and import it again");
         let UserPlan { users, mut view, moved, tenants } = planned.await?.map_err(|refusal| match refusal {
             Refusal::Invalid(detail) => invalid(detail),
             Refusal::Unreadable(error) => ReplicaError::from(error).into(),
@@ -88,6 +96,12 @@ impl Users {
         self.commit(&users).await?;
         caller.audit([view.summary()].into_iter().chain(view.effects.clone()));
         Ok(view)
+    }
+}
+
+impl UserImports {
+    pub(super) fn new(control: &Control, imports: FileImports) -> Self {
+        Self { replica: control.replica.clone(), tenants: KnownTenants::new(control), rows: Arc::clone(&control.tenants), imports }
     }
 
     async fn commit(&self, users: &[ImportedUser]) -> Result<(), Problem> {

@@ -105,6 +105,8 @@ problem_kinds! {
     InvalidDeck: UNPROCESSABLE_ENTITY "invalid-deck" "Invalid rate deck";
     /// A number, its target or a row of a number file is invalid. Nothing was changed.
     InvalidNumbers: UNPROCESSABLE_ENTITY "invalid-numbers" "Invalid numbers";
+    /// A file of users or CDRs cannot be read, or has an invalid row. Nothing was changed.
+    InvalidFile: UNPROCESSABLE_ENTITY "invalid-file" "Invalid file";
     /// The tenant may not present this caller ID.
     CallerIdRejected: UNPROCESSABLE_ENTITY "caller-id-rejected" "Caller ID rejected";
     /// The party has no route, is barred or is not registered, or the tenant is suspended.

@@ -723,6 +723,8 @@ pub enum ExportFormat {
     #[default]
     Jsonl,
     Csv,
+    /// CSV with only the answered calls, and only the columns that a customer needs.
+    Statement,
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize, IntoParams, TenantQuery)]

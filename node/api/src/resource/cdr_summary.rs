@@ -192,7 +192,8 @@ impl SummaryRowView {
 #[into_params(parameter_in = Query)]
 pub struct SummaryParams {
     /// Comma-separated dimensions to group by: tenant, trunk, trunk_in, destination, prefix, user,
-    /// and one of day, hour and minute
+    /// and one of day, hour and minute. `carrier` replaces both trunks: `trunk` is then the carrier that
+    /// took the calls, or else the one that delivered them
     #[view(tenant(only = TENANT_GROUPS))]
     pub by: Option<String>,
     /// Length of the period, such as 36h or 7d, extended back to a whole minute, hour or day; cannot

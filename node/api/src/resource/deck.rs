@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use axum::body::Body;
-pub use holdline_deck::DialPrefix;
-use holdline_deck::{ImportReport, Jurisdiction, RateStatus, RateTable, Tariff};
+pub use holdline_deck::{DialPrefix, SpecialPrice};
+use holdline_deck::{DeckRate, ImportReport, Jurisdiction, RateStatus, RateTable, Tariff};
 use holdline_derive::{View, endpoints};
-use holdline_model::{Currency, Millis, Name, Price};
+use holdline_model::{Currency, Millis, Money, Name, Price};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use utoipa::{IntoParams, ToSchema};
@@ -25,6 +25,9 @@ const DECK_NAME: Segment =
 
 const SELL_DECK_NAME: Segment =
     Segment { description: "The sell deck's name", example: "retail", form: SegmentForm::Name };
+
+const PREFIX: Segment =
+    Segment { description: "The prefix, or `*` for all other numbers", example: "4915", form: SegmentForm::Name };
 
 endpoints! {
     handler: DeckApi,
@@ -81,6 +84,32 @@ endpoints! {
         ),
         responses: [status(200, "The changes")],
         problems: [AlreadyExists, AnyConfigChange],
+    }
+
+    /// Set the price of one prefix; in a markup, it is a special price on top of the base
+    fn put_deck_price(
+        #[path(DECK_NAME)] name: String,
+        #[path(PREFIX)] prefix: String,
+        query: ConfigQuery,
+        body: DeckPriceBody,
+    ) -> Reply<ConfigChangedView> {
+        route: PUT "/v1/decks/{name}/prices/{prefix}",
+        roles: OPERATOR,
+        audit: Change,
+        parameters: [ConfigHeaders],
+        body: RequestBody::json(r#"{"price": "0.018 60/1"}"#, r#"send, for example, {"price": "0.018"}"#),
+        responses: [status(200, "The changes")],
+        problems: [NotFound, InvalidDeck, AnyConfigChange],
+    }
+
+    /// List the rates of a deck in the order of their prefixes
+    fn list_deck_rates(#[path(DECK_NAME)] name: String, query: DeckRowsQuery) -> PageView<DeckRowView> {
+        route: GET "/v1/decks/{name}/rates",
+        roles: RECORDS,
+        audit: Never,
+        responses: [status(200, "A page")],
+        problems: [NotFound],
+        command: "deck rates",
     }
 
     /// Remove a rate deck; its trunks become eligible for every number again
@@ -170,6 +199,10 @@ pub struct DeckView {
     /// The amount that is then added to each price per minute.
     #[schema(value_type = Option<schema::Money>)]
     pub markup_per_minute: Option<Price>,
+    /// The number of special prices on top of `base`.
+    #[view(detail = "Special prices")]
+    #[serde(default)]
+    pub special_prices: usize,
     /// The layout stored for the next import: its columns, currency, time zone and other options.
     #[view(detail = "Layout", cell = Self::saved_layout)]
     #[schema(value_type = Object)]
@@ -190,6 +223,122 @@ pub struct DeckMarkupBody {
     #[serde(default)]
     #[schema(value_type = Option<schema::Money>)]
     pub per_minute: Option<Price>,
+}
+
+/// The price of one prefix.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct DeckPriceBody {
+    /// The price per minute, optionally with increments and a connect fee, as in `0.018 60/1 +0.01`, or
+    /// `blocked`. What it omits stays as it is. `null` removes the price.
+    #[schema(value_type = Option<String>)]
+    #[serde(deserialize_with = "Option::deserialize")]
+    pub price: Option<SpecialPrice>,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub struct DeckRowsQuery {
+    /// Only the rates that match this number, start with this prefix, or have this text in their destination
+    pub search: Option<String>,
+    /// Maximum number of items
+    #[param(minimum = 1, maximum = 1000, default = 100)]
+    pub limit: Option<usize>,
+    /// `next` from the previous page
+    pub cursor: Option<String>,
+}
+
+/// A row of a deck.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema, View)]
+pub struct DeckRowView {
+    /// The prefix; `*` for all other numbers.
+    #[view(column = "Prefix")]
+    pub prefix: String,
+    /// The carrier's name for the destination.
+    #[view(column = "Destination")]
+    pub destination: String,
+    /// The prices, the increments and any restriction, in words.
+    #[view(column = "Price")]
+    pub terms: String,
+    /// The terms as `PUT /v1/decks/{name}/prices/{prefix}` takes them; `null` if it cannot express them.
+    pub price: Option<String>,
+    /// When the rate takes effect.
+    #[view(column = "Effective")]
+    pub effective_at: Option<Timestamp>,
+    /// When it expires.
+    #[view(column = "Expires")]
+    pub expires_at: Option<Timestamp>,
+    /// Whether it is a special price on top of the deck's base.
+    #[view(column = "Special")]
+    pub special: bool,
+}
+
+impl DeckRowView {
+    #[must_use]
+    pub fn new(rate: &DeckRate<'_>, special: bool) -> Self {
+        let Tariff { from, until, .. } = *rate.tariff;
+        Self {
+            prefix: Some(rate.prefix.to_string()).filter(|digits| !digits.is_empty()).unwrap_or_else(|| "*".to_owned()),
+            destination: rate.destination().to_owned(),
+            terms: rate.to_string(),
+            price: SpecialPrice::of(rate.tariff).map(String::from),
+            effective_at: (from.0 > 0).then(|| time::format(from)),
+            expires_at: (until < Tariff::NO_END).then(|| time::format(until)),
+            special,
+        }
+    }
+}
+
+/// The prices that an import changes. The amounts are in the deck's currency.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct PriceChangesView {
+    /// The number of prefixes that are added, removed or priced differently.
+    pub count: usize,
+    /// The 1,000 of them that matter most.
+    pub items: Vec<PriceChangeView>,
+    /// In a dry run, the number of calls that the deck has priced in the last 30 days.
+    pub calls: Option<u64>,
+    /// How much more they would have cost.
+    #[schema(value_type = Option<schema::Money>)]
+    pub difference: Option<Money>,
+    /// Whether only the first 20,000 CDRs of some day were read.
+    pub sampled: bool,
+}
+
+/// A prefix whose price an import changes.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema, View)]
+pub struct PriceChangeView {
+    #[view(column = "Prefix")]
+    pub prefix: String,
+    /// The carrier's name for the destination.
+    #[view(column = "Destination")]
+    pub destination: String,
+    /// Its terms so far; `null` if it is new.
+    #[view(column = "Before")]
+    pub before: Option<String>,
+    /// Its new terms; `null` if it is removed or blocked.
+    #[view(column = "After")]
+    pub after: Option<String>,
+    /// In a dry run, its calls in the last 30 days.
+    #[view(column = "Calls")]
+    pub calls: Option<u64>,
+    /// How much more they would have cost.
+    #[view(column = "Difference")]
+    #[schema(value_type = Option<schema::Money>)]
+    pub difference: Option<Money>,
+}
+
+impl PriceChangesView {
+    /// Returns the effect on recent calls as one line, if it is known.
+    #[must_use]
+    pub fn summary(&self) -> Option<String> {
+        let (calls, difference) = self.calls.zip(self.difference)?;
+        let calls = holdline_model::counted(calls, "call");
+        let which = if self.sampled { format!("a sample of {calls}") } else { format!("the {calls}") };
+        let how = if difference < Money::ZERO { "less" } else { "more" };
+        Some(format!("{which} of the last 30 days would have cost {} {how}", Money(difference.0.abs())))
+    }
 }
 
 /// A version of a deck's rates, and when it was active.
@@ -248,8 +397,11 @@ pub struct DeckFileView {
     /// The fields whose column was specified, in this import or an earlier one. The others were
     /// detected.
     pub explicit_columns: Vec<String>,
-    /// The headings of the columns that were not read. `warnings` names them too.
+    /// The headings of the columns that were not read.
     pub ignored_columns: Vec<String>,
+    /// The first rows as they were understood.
+    #[serde(default)]
+    pub preview: Vec<String>,
     /// Other settings that were detected.
     pub guesses: Vec<String>,
     /// Contents that are valid but may be mistakes.
@@ -381,6 +533,7 @@ impl From<ImportReport> for DeckFileView {
             columns: columns.map(|(column, headings)| (column.to_string(), headings)).collect(),
             explicit_columns: report.layout.columns.keys().map(ToString::to_string).collect(),
             ignored_columns: report.ignored,
+            preview: report.preview,
             guesses: report.guesses,
             warnings: report.warnings,
         }
@@ -485,6 +638,8 @@ pub struct RateQuery {
 pub struct DeckChangedView {
     /// How the file was interpreted.
     pub file: DeckFileView,
+    /// The prices that change; `null` for the first import of a deck.
+    pub prices: Option<PriceChangesView>,
     /// The resulting configuration change.
     #[serde(flatten)]
     pub config: ConfigChangedView,
@@ -523,4 +678,12 @@ pub struct DeckQuery {
     pub origins: Option<String>,
     /// Sheet of an XLSX workbook that has the rates
     pub sheet: Option<String>,
+    /// Heading of a column that is not read, or several as a JSON list
+    pub ignore: Option<String>,
+    /// Minimum and increment of the rows that state none, such as 60/1
+    pub increment: Option<String>,
+    /// Factor that converts the prices to whole units of the currency, such as 0.01
+    pub scale: Option<String>,
+    /// What separates decimals: `point` or `comma`
+    pub decimal: Option<String>,
 }

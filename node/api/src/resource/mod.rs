@@ -24,9 +24,11 @@ mod member;
 mod node;
 mod number;
 mod privacy;
+mod progress;
 mod prompt;
 mod protection;
 mod recording;
+mod rerate;
 mod retention;
 mod route;
 mod segment;
@@ -41,6 +43,7 @@ mod token;
 mod trace;
 mod trunk;
 mod user;
+mod user_import;
 mod webhook;
 
 pub use alarm::*;
@@ -67,9 +70,11 @@ pub use member::*;
 pub use node::*;
 pub use number::*;
 pub use privacy::*;
+pub use progress::*;
 pub use prompt::*;
 pub use protection::*;
 pub use recording::*;
+pub use rerate::*;
 pub use retention::*;
 pub use route::*;
 pub use segment::*;
@@ -84,6 +89,7 @@ pub use token::*;
 pub use trace::*;
 pub use trunk::*;
 pub use user::*;
+pub use user_import::*;
 pub use webhook::*;
 
 use axum::http::Method;
@@ -117,9 +123,11 @@ pub fn operations() -> impl Iterator<Item = &'static Operation> {
         node::OPERATIONS,
         number::OPERATIONS,
         privacy::OPERATIONS,
+        progress::OPERATIONS,
         prompt::OPERATIONS,
         protection::OPERATIONS,
         recording::OPERATIONS,
+        rerate::OPERATIONS,
         retention::OPERATIONS,
         route::OPERATIONS,
         sink::OPERATIONS,
@@ -133,6 +141,7 @@ pub fn operations() -> impl Iterator<Item = &'static Operation> {
         trace::OPERATIONS,
         trunk::OPERATIONS,
         user::OPERATIONS,
+        user_import::OPERATIONS,
         webhook::OPERATIONS,
     ];
     let in_configuration = ResourceKind::ALL.into_iter().flat_map(ResourceKind::operations);

@@ -377,6 +377,9 @@ pub struct TenantNamesBody {
 /// The result of a change to several tenants.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct TenantsChangedView {
+    /// For the import of a table, how it was read, and its first lines.
+    #[serde(default)]
+    pub understood: Vec<String>,
     /// A summary, followed by the first changes.
     pub changes: Vec<String>,
     /// The destructive effects. A change that has any needs `yes=true`.

@@ -11,6 +11,7 @@ use holdline_api::{
 
 use super::cdr_consumer::{self, ConsumerCommand};
 use super::cdr_export::{self, CdrExportArgs};
+use super::cdr_rerate::{self, RerateArgs};
 use super::cdr_retention::{self, RetentionCommand};
 use super::cdr_summary::{self, SummaryArgs};
 use super::options::{CdrFilterArgs, PageArgs};
@@ -53,6 +54,11 @@ pub(crate) enum CdrCommand {
     /// The time options select calls by their end time, and default to the last 30 days. Exits with
     /// code 6 if the totals are incomplete.
     Summary(SummaryArgs),
+    /// Price past calls again, or compare the CDRs of another switch
+    ///
+    /// Reports the differences by tenant, and changes no CDR. The period defaults to the last 30 days.
+    /// Exits with code 6 if CDRs of the period are missing.
+    Rerate(RerateArgs),
     /// List the interim records of long calls, oldest first
     ///
     /// An interim record shows what a call has used so far. It is not a CDR, and must not be billed.
@@ -120,6 +126,7 @@ pub(crate) fn run(
         CdrCommand::List(args) => return list(target, args, output),
         CdrCommand::Export(args) => return cdr_export::run(target, args, output),
         CdrCommand::Summary(args) => return cdr_summary::run(target, args, output),
+        CdrCommand::Rerate(args) => return cdr_rerate::run(target, args, output),
         CdrCommand::Retention(command) => cdr_retention::run(target, command, output)?,
         CdrCommand::Purge { before, force, dry_run, no_wait } => {
             purge(target, before, *force, *dry_run, output)?;

@@ -24,6 +24,7 @@ use super::options::CdrFilterArgs;
 use crate::error::{CDRS_MISSING, CliError};
 use crate::human;
 use crate::output::Console;
+use crate::progress::Progress;
 use crate::repeat::{pause, retrying};
 use crate::target::{ClusterTarget, OutputFormat};
 
@@ -31,9 +32,9 @@ use crate::target::{ClusterTarget, OutputFormat};
 // Replaces the global option, whose long name is needed for the file.
 #[command(arg = clap::Arg::new("output").short('o').hide(true).value_parser(clap::value_parser!(OutputFormat)))]
 pub(crate) struct CdrExportArgs {
-    /// Export format: one JSON object per line, or CSV with a header line unless the export is
-    /// resumed
-    #[arg(long, default_value = "jsonl", value_parser = human::one_of::<ExportFormat>(["jsonl", "csv"]))]
+    /// Export format: one JSON object per line, CSV with a header line unless the export is
+    /// resumed, or a customer's statement in CSV
+    #[arg(long, default_value = "jsonl", value_parser = human::one_of::<ExportFormat>(["jsonl", "csv", "statement"]))]
     format: ExportFormat,
     /// Resume after the CDR with this ID
     #[arg(long, value_name = "ID")]
@@ -57,6 +58,9 @@ pub(crate) fn run(
     args: &CdrExportArgs,
     output: &mut Console,
 ) -> Result<ExitCode, CliError> {
+    if args.format == ExportFormat::Statement && args.consumer.is_some() {
+        return Err(CliError::failed("a consumer must not skip CDRs, so it cannot export a statement".to_owned()));
+    }
     let mut client = target.client()?;
     let mut export = CdrDownload {
         args,
@@ -67,6 +71,8 @@ pub(crate) fn run(
         failures: 0,
         has_header: false,
         consumer: None,
+        progress: Progress::new(),
+        written: 0,
     };
     if let Some(name) = &args.consumer {
         // A stale node could make the cursor pass CDRs that it does not have yet.
@@ -171,6 +177,9 @@ struct CdrDownload<'a> {
     /// Whether the CSV header was written. Each batch before the first record starts with it.
     has_header: bool,
     consumer: Option<FileConsumer<'a>>,
+    progress: Progress,
+    /// The number of records so far.
+    written: u64,
 }
 
 /// The result of fetching one batch.
@@ -311,6 +320,11 @@ impl<'a> CdrDownload<'a> {
             if let Some(id) = id {
                 self.after = Some(id);
                 records += 1;
+                self.written += 1;
+                if self.written.is_multiple_of(1_000) && !self.args.follow && !output.is_terminal() {
+                    let written = self.written;
+                    self.progress.show(|| format!("{written} CDRs exported"), written, None);
+                }
             }
         };
         if !output.flush()? {
@@ -395,8 +409,8 @@ fn header<'a>(stream: &'a ResponseStream, name: &str) -> Option<&'a str> {
 
 /// A consumer has its own position and filter. Another filter would move its cursor past the CDRs
 /// that were left out.
-const OTHER_SELECTIONS: [&str; 12] = [
-    "after", "since", "from", "to", "tenant", "caller", "callee", "number", "trunk", "status",
+const OTHER_SELECTIONS: [&str; 13] = [
+    "after", "month", "since", "from", "to", "tenant", "caller", "callee", "number", "trunk", "status",
     "address", "call_id",
 ];
 

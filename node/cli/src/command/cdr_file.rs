@@ -109,7 +109,7 @@ pub(super) fn id_of(format: ExportFormat, line: &[u8]) -> Option<CdrId> {
     }
     match format {
         ExportFormat::Jsonl => serde_json::from_slice::<ExportedRecord>(line).ok()?.id.parse().ok(),
-        ExportFormat::Csv => str::from_utf8(line).ok()?.split_once(',')?.0.parse().ok(),
+        ExportFormat::Csv | ExportFormat::Statement => str::from_utf8(line).ok()?.split_once(',')?.0.parse().ok(),
     }
 }
 
@@ -166,7 +166,7 @@ mod tests {
     fn line(format: ExportFormat, index: u64) -> String {
         match format {
             ExportFormat::Jsonl => format!("{{\"id\":\"{index}.0\"}}\n"),
-            ExportFormat::Csv => format!("{index}.0,call\n"),
+            ExportFormat::Csv | ExportFormat::Statement => format!("{index}.0,call\n"),
         }
     }
 

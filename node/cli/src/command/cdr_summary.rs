@@ -5,14 +5,14 @@ use std::process::ExitCode;
 use holdline_api as api;
 use holdline_api::{Cell, Grid, SummaryParams, SummaryView, ToCell as _};
 
-use super::options::PeriodArgs;
+use super::options::{PeriodArgs, TableFormat};
 use crate::error::{CDRS_MISSING, CliError};
 use crate::output::Console;
 use crate::target::ClusterTarget;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct SummaryArgs {
-    /// Group by tenant, trunk, trunk_in, destination, prefix, user, day, hour or minute. Separate
+    /// Group by tenant, carrier, trunk, trunk_in, destination, prefix, user, day, hour or minute. Separate
     /// several with commas
     #[arg(long, value_name = "DIMENSION", value_delimiter = ',', default_value = "tenant")]
     by: Vec<String>,
@@ -33,6 +33,8 @@ pub(crate) struct SummaryArgs {
     /// Also show the average PDD, unpriced calls and missing ACKs
     #[arg(long)]
     wide: bool,
+    #[command(flatten)]
+    format: TableFormat,
 }
 
 pub(super) fn run(
@@ -43,8 +45,8 @@ pub(super) fn run(
     let query = SummaryParams {
         by: Some(args.by.join(",")),
         since: args.period.since.map(|seconds| format!("{seconds}s")),
-        from: args.period.from.clone(),
-        to: args.period.to.clone(),
+        from: args.period.bounds().0,
+        to: args.period.bounds().1,
         tenant: args.tenant.clone(),
         trunk: args.trunk.clone(),
         trunk_in: args.trunk_in.clone(),
@@ -65,7 +67,7 @@ impl SummaryArgs {
         let to = summary.to.to_cell();
         let zone = Some(&summary.time_zone).filter(|zone| *zone != "UTC");
         let days = zone.map(|zone| format!("; days are in {zone}")).unwrap_or_default();
-        output.line(&format!("calls that ended between {from} and {to} UTC{days}"))?;
+        let title = format!("calls that ended between {from} and {to} UTC{days}");
         let mut columns: Vec<_> = self.by.iter().map(|dimension| column_of(dimension)).collect();
         columns.extend(["Attempts", "Answered", "Rejected", "ASR", "Minutes", "Billed seconds"]);
         if summary.totals.iter().any(|total| total.side_charges > 0) {
@@ -78,13 +80,14 @@ impl SummaryArgs {
         }
         columns.extend(["Price", "Cost", "Margin", "Currency"]);
         let mut grid = Grid::wide(&summary.rows).only(&columns);
-        for mut total in Grid::wide(&summary.totals).only(&columns).rows {
+        let totals = if self.format.is_csv() { &[][..] } else { &summary.totals };
+        for mut total in Grid::wide(totals).only(&columns).rows {
             total[..self.by.len()].fill(Cell::Text(String::new()));
             total[0] = "total".to_cell();
             grid.rows.push(total);
         }
         // A tenant's token sees no costs.
-        output.grid(&grid.without_empty(&["Cost", "Margin"]))?;
+        self.format.print(&title, &grid.without_empty(&["Cost", "Margin"]), output)?;
         if summary.rows.is_empty() {
             output.note("no calls match; check the period and the spelling of the filters");
         }
@@ -96,7 +99,7 @@ impl SummaryArgs {
 fn column_of(dimension: &str) -> &'static str {
     match dimension {
         "tenant" => "Tenant",
-        "trunk" => "Trunk",
+        "trunk" | "carrier" => "Trunk",
         "trunk_in" => "Inbound trunk",
         "destination" => "Destination",
         "prefix" => "Prefix",

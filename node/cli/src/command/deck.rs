@@ -14,7 +14,7 @@ use serde_json::json;
 
 use super::config::{ApplyArgs, change, print_change, print_rollout_plan};
 use super::rollout::{self, Change, RolloutArgs};
-use crate::error::CliError;
+use crate::error::{CliError, USAGE};
 use crate::human;
 use crate::local::deck_file::{self, LayoutArgs, MAX_FILE_BYTES};
 use crate::output::Console;
@@ -57,6 +57,23 @@ pub(crate) enum RateDeckCommand {
         /// Amount to add to each price per minute, after the percentage
         #[arg(long, value_name = "AMOUNT")]
         per_minute: Option<Price>,
+        #[command(flatten)]
+        options: ApplyArgs,
+    },
+    /// Set the price of one prefix
+    ///
+    /// In a markup, this is a special price on top of the base. Longer prefixes keep their own prices.
+    Set {
+        /// Deck name
+        name: String,
+        /// Prefix with its country code, or * for all other numbers
+        prefix: String,
+        /// Price per minute, optionally with increments and a connect fee, as in 0.018 60/1 +0.01, or blocked
+        #[arg(required_unless_present = "remove")]
+        price: Vec<String>,
+        /// Remove the price, so that the base or a shorter prefix applies
+        #[arg(long, conflicts_with = "price")]
+        remove: bool,
         #[command(flatten)]
         options: ApplyArgs,
     },
@@ -155,6 +172,12 @@ pub(super) fn run(
                 DeckMarkupBody { base: base.clone(), percent: *percent, per_minute: *per_minute };
             change(target, options, output, |query| api::put_deck_markup(name, query, &body))?;
         }
+        RateDeckCommand::Set { name, prefix, price, remove, options } => {
+            let price = (!remove).then(|| price.join(" ").parse::<api::SpecialPrice>()).transpose();
+            let price = price.map_err(|error| CliError::Command { exit_code: USAGE, error: error.into() })?;
+            let body = api::DeckPriceBody { price };
+            change(target, options, output, |query| api::put_deck_price(name, prefix, query, &body))?;
+        }
         RateDeckCommand::Lookup(args) => lookup(target, args, output)?,
         RateDeckCommand::Export { name, version } => {
             let request =
@@ -192,7 +215,7 @@ impl Change for Import {
         is_dry_run: bool,
         output: &mut Console,
     ) -> Result<(), CliError> {
-        show_file(&view.file, output)?;
+        show_import(view, output)?;
         print_rollout_plan(&view.config, is_dry_run, output)
     }
 }
@@ -231,7 +254,7 @@ fn upload(
     // A confirmation must name a version. Naming the active one in advance saves a second upload.
     let is_confirmed = is_large && target.yes && options.if_version.is_none();
     let active = is_confirmed.then(|| client.fetch(api::get_config())).transpose()?;
-    let sent = active.map(|active| client.send(request(true, Some(active.version))));
+    let sent = active.map(|active| crate::progress::send(&client, request(true, Some(active.version))));
     let response = match sent {
         Some(Err(ClientError::Rejected(problem))) if problem.is_version_conflict() => {
             target.send_confirmed(&client, output, request)?
@@ -240,7 +263,7 @@ fn upload(
         None => target.send_confirmed(&client, output, request)?,
     };
     let Some(changed) = target.view(&response, output)? else { return Ok(()) };
-    show_file(&changed.file, output)?;
+    show_import(&changed, output)?;
     print_change(changed.config, options.dry_run, output)
 }
 
@@ -257,6 +280,16 @@ fn lookup(target: &ClusterTarget, args: &LookupArgs, output: &mut Console) -> Re
     Ok(output.table(&rates.items)?)
 }
 
+fn show_import(view: &DeckChangedView, output: &mut Console) -> Result<(), CliError> {
+    show_file(&view.file, output)?;
+    let Some(prices) = view.prices.as_ref().filter(|prices| prices.count > 0) else { return Ok(()) };
+    // Only a dry run has calls, and is read for its list.
+    let shown = prices.items.len().min(if prices.calls.is_some() { usize::MAX } else { 10 });
+    output.grid(&api::Grid::new(&prices.items[..shown]).without_empty(&["Destination", "Calls", "Difference"]))?;
+    let more = (prices.count > shown).then(|| format!("and {} more", prices.count - shown));
+    Ok(more.into_iter().chain(prices.summary()).try_for_each(|line| output.line(&line))?)
+}
+
 fn show_file(file: &DeckFileView, output: &mut Console) -> Result<(), CliError> {
     for (column, headings) in &file.columns {
         let origin = if file.explicit_columns.contains(column) { "explicit:" } else { "detected:" };
@@ -265,6 +298,7 @@ fn show_file(file: &DeckFileView, output: &mut Console) -> Result<(), CliError> 
     for guess in &file.guesses {
         output.line(&format!("detected: {guess}"))?;
     }
+    file.preview.iter().try_for_each(|line| output.line(line))?;
     if let Some(at) = &file.effective_at {
         output.line(&format!("the file changes nothing before {} UTC", at.to_cell()))?;
     }
@@ -277,7 +311,7 @@ fn show_file(file: &DeckFileView, output: &mut Console) -> Result<(), CliError> 
     ))?)
 }
 
-pub(super) fn read(path: &Path, max_bytes: usize) -> Result<Vec<u8>, CliError> {
+pub(crate) fn read(path: &Path, max_bytes: usize) -> Result<Vec<u8>, CliError> {
     let mut bytes = Vec::new();
     let limit = max_bytes as u64 + 1;
     let read = match path == Path::new("-") {

@@ -15,6 +15,7 @@ mod cdr;
 mod cdr_consumer;
 mod cdr_export;
 mod cdr_file;
+mod cdr_rerate;
 mod cdr_retention;
 mod cdr_summary;
 mod cluster;
@@ -59,6 +60,8 @@ mod trunk;
 mod upgrade;
 mod user;
 mod webhook;
+
+pub(crate) use self::deck::read as read_file;
 
 use std::path::PathBuf;
 use std::process::ExitCode;

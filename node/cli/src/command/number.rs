@@ -121,7 +121,8 @@ pub(super) fn download(
 ) -> Result<(), CliError> {
     let client = cluster.client()?.with_timeout(TRANSFER_TIMEOUT);
     let mut stream = client.stream(request)?;
-    let bar = crate::progress::counter(output, "{bytes} received");
+    let mut progress = crate::progress::Progress::new();
+    let mut received = 0;
     loop {
         let interrupted = |error| CliError::File { path: what.into(), error };
         let part = stream.body.fill_buf().map_err(interrupted)?;
@@ -129,7 +130,10 @@ pub(super) fn download(
         if length == 0 || !output.data(part)? {
             return Ok(output.flush().map(drop)?);
         }
-        bar.inc(length as u64);
+        received += length as u64;
+        if !output.is_terminal() {
+            progress.show_bytes(received, None);
+        }
         stream.body.consume(length);
     }
 }

@@ -49,6 +49,9 @@ pub(crate) struct PeriodArgs {
     /// Only before this time
     #[arg(long, value_name = "TIME", value_parser = human::time_parameter)]
     pub(crate) to: Option<String>,
+    /// Only this calendar month, such as 2026-12
+    #[arg(long, value_name = "MONTH", value_parser = month, conflicts_with_all = ["since", "from", "to"])]
+    pub(crate) month: Option<String>,
     // Read once per command. An export takes several requests, and would skip records if the
     // start of its period moved between them.
     #[arg(skip = human::now())]
@@ -60,7 +63,44 @@ impl PeriodArgs {
     pub(crate) fn query(&self) -> (Option<String>, Option<String>) {
         let start = |seconds: u64| Millis(self.now.0.saturating_sub(seconds.saturating_mul(1_000)));
         let since = self.since.map(|seconds| start(seconds).to_string());
-        (self.from.clone().or(since), self.to.clone())
+        let (from, to) = self.bounds();
+        (from.or(since), to)
+    }
+
+    /// Like [`Self::query`], but without `since`.
+    pub(crate) fn bounds(&self) -> (Option<String>, Option<String>) {
+        let (first, next) = self.month.as_deref().and_then(holdline_api::time::month).unzip();
+        (first.or_else(|| self.from.clone()), next.or_else(|| self.to.clone()))
+    }
+}
+
+fn month(text: &str) -> Result<String, &'static str> {
+    holdline_api::time::month(text).map(|_| text.to_owned()).ok_or("expected a month such as 2026-12")
+}
+
+/// How a report is printed.
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct TableFormat {
+    /// Print a table, or CSV with exact amounts
+    #[arg(long, default_value = "table", value_parser = ["table", "csv"])]
+    format: String,
+}
+
+impl TableFormat {
+    pub(crate) fn is_csv(&self) -> bool {
+        self.format == "csv"
+    }
+
+    /// Prints a table below its title, or only the CSV.
+    pub(crate) fn print(&self, title: &str, grid: &holdline_api::Grid, output: &mut crate::output::Console) -> Result<(), crate::error::CliError> {
+        if !self.is_csv() {
+            output.line(title)?;
+            return Ok(output.grid(grid)?);
+        }
+        for line in grid.csv().split_inclusive('\n') {
+            output.data(line.as_bytes())?;
+        }
+        Ok(output.flush().map(drop)?)
     }
 }
 

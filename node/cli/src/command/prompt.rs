@@ -47,7 +47,7 @@ pub(super) fn run(
             let file = deck::read(&file, MAX_PROMPT_BYTES)?;
             let request = api::put_prompt(&name, &PromptUploadQuery { tenant, dry_run }).binary(file);
             let client = cluster.client()?.with_timeout(WIDE_CHANGE_TIMEOUT);
-            let response = crate::progress::send(&client, request, output)?;
+            let response = crate::progress::send(&client, request)?;
             let Some(prompt) = cluster.view(&response, output)? else { return Ok(()) };
             if dry_run {
                 return Ok(output.line("dry run: the file can be played, and was not stored")?);

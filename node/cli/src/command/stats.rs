@@ -100,8 +100,8 @@ impl StatsArgs {
         api::show_stats(&StatsParams {
             by: by.map(str::to_owned),
             since: self.period.since.map(|seconds| format!("{seconds}s")),
-            from: self.period.from.clone(),
-            to: self.period.to.clone(),
+            from: self.period.bounds().0,
+            to: self.period.bounds().1,
             step: self.step,
             trunk: self.trunk.clone(),
             trunk_in: self.trunk_in.clone(),

@@ -214,6 +214,7 @@ fn change_in_bulk(
     let client = target.client()?.with_timeout(number::TRANSFER_TIMEOUT);
     let response = target.send_confirmed(&client, output, |yes, _| request(yes))?;
     let Some(changed) = target.view(&response, output)? else { return Ok(()) };
+    changed.understood.iter().try_for_each(|line| output.line(line))?;
     config::print_plan(&changed.warnings, &changed.changes, &changed.effects, is_dry_run, output)?;
     config::warn_of_nodes_behind(&changed.nodes_behind, output);
     Ok(output.line(match (changed.changes.is_empty(), is_dry_run) {

@@ -7,7 +7,7 @@ use std::path::Path;
 use holdline_api::DeckFileView;
 pub(crate) use holdline_deck::MAX_FILE_BYTES;
 use holdline_deck::{
-    Column, Currency, DateOrder, DeckLayout, DeckZone, Headings, WeekTimes, ZoneOffset,
+    Column, Currency, DateOrder, DecimalMark, DeckImport, DeckLayout, DeckZone, Headings, Price, Steps, WeekTimes, ZoneOffset,
 };
 use serde_json::{Value, json};
 
@@ -33,7 +33,7 @@ pub(crate) struct LayoutArgs {
     #[arg(long, value_name = "CODE")]
     country_code: Option<u16>,
     /// Time zone of the time bands and effective dates, such as Europe/Berlin. Defaults to the one
-    /// that the file states, or UTC
+    /// that the file states
     #[arg(long, value_name = "NAME")]
     time_zone: Option<DeckZone>,
     /// Peak hours, such as "mon-fri 07:00-19:00". The rest of the week is off-peak
@@ -48,6 +48,18 @@ pub(crate) struct LayoutArgs {
     /// Sheet of an XLSX workbook. Defaults to the longest one that has rates
     #[arg(long, value_name = "NAME")]
     sheet: Option<String>,
+    /// Do not read this column, although it seems to change a price or to bar a call. Can be repeated
+    #[arg(long, value_name = "COLUMN")]
+    ignore: Vec<String>,
+    /// Minimum and increment of the rows that state none, such as 60/1
+    #[arg(long, value_name = "SECONDS")]
+    increment: Option<Steps>,
+    /// Factor that converts the prices to whole units of the currency, such as 0.01 for cents
+    #[arg(long, value_name = "FACTOR")]
+    scale: Option<Price>,
+    /// What separates decimals: point or comma. The other then separates thousands
+    #[arg(long, value_name = "MARK")]
+    decimal: Option<DecimalMark>,
 }
 
 impl LayoutArgs {
@@ -79,6 +91,10 @@ impl LayoutArgs {
             weekend: self.weekend.clone(),
             origins: self.origin.iter().cloned().collect(),
             sheet: self.sheet.clone(),
+            ignore: (!self.ignore.is_empty()).then(|| Headings::Several(self.ignore.clone())),
+            increment: self.increment,
+            scale: self.scale,
+            decimal: self.decimal,
         }
     }
 }
@@ -100,7 +116,7 @@ pub(crate) fn validate(
     file: &[u8],
     layout: &LayoutArgs,
 ) -> Result<DeckFileView, CliError> {
-    match holdline_deck::import(file, layout.layout(), None, human::now()) {
+    match holdline_deck::import(file, layout.layout(), None, human::now()).and_then(DeckImport::settled) {
         Ok(imported) => Ok(imported.report.into()),
         Err(error) => {
             let error = format!("{}: {error}", path.display()).into();

@@ -185,7 +185,8 @@ impl Column {
             return Ok(if *is_literal { self.section.read_value(&self.path, cell) } else { text.into() });
         }
         let number = decimal(cell).map_err(|cause| cause.to_string())?;
-        Ok(if is_money { number.into() } else { self.section.read_value(&self.path, &number) })
+        // A float would round an amount with many digits.
+        Ok(if is_money && number.len() > 15 { number.into() } else { self.section.read_value(&self.path, &number) })
     }
 
     fn describe(&self, value: &Value) -> String {

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use holdline_deck::{Column, DateOrder, DeckLayout, Headings, Markup, Price};
+use holdline_deck::{Column, DateOrder, DecimalMark, DeckLayout, DialPrefix, Headings, Markup, Price, SpecialPrice};
 use holdline_model::deck::RatesId;
 use holdline_model::{Money, Name};
 use holdline_routing::{Policy, TrunkGroup};
@@ -117,6 +117,9 @@ pub(super) fn read(
         markup_percent: ty::money(), defaults_to("none");
         /// The amount that is then added to each price per minute.
         markup_per_minute: ty::money(), defaults_to("none");
+        /// Special prices on top of `base`, by prefix, such as `{ "4915" = "0.018 60/1" }`: the price per
+        /// minute, with optional increments and a connect fee as `+0.01`, or `"blocked"`.
+        prices: ty::parsed::<BTreeMap<String, SpecialPrice>>("table of string"), defaults_to("none");
         /// The value of one unit of the deck's currency in the currency in which trunks are
         /// compared and tenants are billed, such as `"1.08"`.
         exchange_rate: ty::parsed::<Price>("string");
@@ -128,9 +131,9 @@ pub(super) fn read(
         utc_offset: ty::parsed("string"), defaults_to("that of `time_zone`");
         /// The IANA time zone of the time bands and the effective dates, such as `Europe/Berlin`.
         /// Like the other keys that describe the file, it takes effect with the next import.
-        time_zone: ty::parsed("string"), defaults_to("detected, or UTC");
+        time_zone: ty::parsed("string"), defaults_to("detected; UTC for dates");
         /// The peak hours, such as `"mon-fri 07:00-19:00"`. The rest of the week is off-peak.
-        peak: ty::parsed("string"), defaults_to("detected, or mon-fri 08:00-18:00");
+        peak: ty::parsed("string"), defaults_to("detected");
         /// The times at which weekend prices apply, such as `"fri 18:00 - mon 08:00"`.
         weekend: ty::parsed("string"), defaults_to("detected, or sat-sun");
         /// The carrier's groups of origins, such as `{ "Zone 1" = "EEA, 44, 41" }`. A group named
@@ -138,6 +141,14 @@ pub(super) fn read(
         origins: ty::parsed::<BTreeMap<String, String>>("table of string"), defaults_to("none");
         /// The sheet of an XLSX workbook that has the rates.
         sheet: ty::string::<String>(), defaults_to("detected");
+        /// The columns that are not read, although they seem to change a price or to bar a call.
+        ignore: ty::parsed("string or list of string"), defaults_to("none");
+        /// The minimum and increment of the rows that state none, such as `"60/1"`.
+        increment: ty::parsed("string"), defaults_to("detected");
+        /// The factor that converts the prices to whole units of the currency, such as `"0.01"`.
+        scale: ty::parsed("string"), defaults_to("detected");
+        /// What separates decimals. The other mark then separates thousands.
+        decimal: ty::choice([("point", DecimalMark::Point), ("comma", DecimalMark::Comma)]), defaults_to("detected");
         /// The country code to put before every prefix, for a deck with national prefixes.
         country_code: ty::int(1..=999);
         /// The columns of the carrier's files, if they are not detected correctly. Specify a heading,
@@ -152,7 +163,8 @@ pub(super) fn read(
     }
     let percent = markup(table, "markup_percent", markup_percent);
     let per_minute = markup(table, "markup_per_minute", markup_per_minute);
-    let markups = base.iter().map(|_| Markup { percent, per_minute }).collect();
+    let prices = special_prices(table, prices.unwrap_or_default());
+    let markups = base.as_ref().map(|_| Markup { percent, per_minute, prices }).into_iter().collect();
     for key in ["trunks", "inbound_trunks", "rates", "exchange_rate"] {
         table.at_most_one("base", key);
     }
@@ -175,6 +187,10 @@ pub(super) fn read(
         weekend,
         origins,
         sheet,
+        ignore,
+        increment,
+        scale,
+        decimal,
     };
     Some(DeckConfig { name, trunks, inbound_trunks, rates, exchange_rate, layout, base, markups })
 }
@@ -188,6 +204,19 @@ fn markup(table: &Table<'_>, key: &str, amount: Option<Money>) -> Price {
         table.error(key, invalid(problem, "write a markup of 20% as markup_percent = 20"));
     }
     price.unwrap_or_default()
+}
+
+fn special_prices(table: &Table<'_>, listed: BTreeMap<String, SpecialPrice>) -> Vec<(DialPrefix, SpecialPrice)> {
+    table.requires("prices", "base");
+    let mut prices = BTreeMap::new();
+    for (text, price) in listed {
+        match text.parse::<DialPrefix>().map(|prefix| prices.insert(prefix, price)) {
+            Ok(None) => {}
+            Ok(Some(_)) => table.error("prices", invalid(format!("{text:?} is listed twice"), "remove one")),
+            Err(error) => table.error("prices", invalid(format!("{text:?} is not a prefix"), error.to_string())),
+        }
+    }
+    prices.into_iter().collect()
 }
 
 /// Gives each markup the rates and the currency of the imported deck at the end of its bases.
@@ -218,7 +247,7 @@ pub(super) fn with_bases(root: &Table<'_>, decks: &[DeckConfig]) -> Vec<DeckConf
         deck.rates = imported.rates;
         deck.layout.currency = imported.layout.currency.or(deck.layout.currency);
         let inherited = bases.iter().rev().flat_map(|base| &base.markups);
-        deck.markups = inherited.chain(&deck.markups).copied().collect();
+        deck.markups = inherited.chain(&deck.markups).cloned().collect();
         deck
     };
     decks.iter().map(resolved).collect()

@@ -10,13 +10,14 @@ use std::time::Duration;
 
 use holdline_api::{ConfigView, time};
 use holdline_cluster::forward::Forwarder;
-use holdline_config::{Config, ConfigHistory, ConfigPlan, PlanError, hide_secrets};
+use holdline_config::{Config, ConfigHistory, ConfigPlan, NewConfig, PlanError, hide_secrets};
 use holdline_model::access::AccessRole;
 use holdline_model::deck::RatesId;
 use holdline_model::{
     Command, ConfigVersion, ConfirmConfig, NodeId, Rejection, SetConfig, UtcOffset,
 };
 use holdline_replica::{Replica, ReplicaError};
+use holdline_routing::Routing;
 use holdline_switch::active_config::{ActiveConfig, wait_for_version, wait_until};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
@@ -122,6 +123,19 @@ impl Configuration {
             }
         }
         Err(ReplicaError::Overloaded.into())
+    }
+
+    /// Returns the routing table that a document would give, with the rows and the rates that are stored.
+    pub async fn routing_under(&self, text: String) -> Result<Routing, ClusterApiError> {
+        let context = self.tenants.context().await;
+        let now = self.replica.clock.now();
+        let merged = self.tenants.run(true, move || {
+            let mut plan = context.history().plan(&NewConfig::Text(text), now)?;
+            let (tables, _) = context.with_rows(&mut plan, None)?;
+            Ok(Box::new((plan.shared, tables)))
+        });
+        let (shared, tables) = *merged.await?;
+        Ok(self.decks.planned_routing(shared).await?.with_tenants_of(&tables.routing))
     }
 
     /// Confirms a version, so that it is not rolled back. `role` must permit its changes.

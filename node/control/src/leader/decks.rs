@@ -1,7 +1,9 @@
 //! Garbage collection of rate tables: abandoned imports, and tables that no rollback needs.
 
+use holdline_deck::RateTable;
 use holdline_model::Command;
-use holdline_model::deck::StoredRates;
+use holdline_model::deck::{DeckCommand, RatesChunk, StoredRates};
+use holdline_storage::StateError;
 use holdline_switch::rate_cache::stored_rates;
 use tracing::warn;
 
@@ -13,7 +15,15 @@ impl LeaderLoop {
         let state = self.state.clone();
         let now = self.clock.now();
         let garbage = move || {
-            stored_rates(&state).map(|all| StoredRates::garbage(&all, &state.configs(), now).pop())
+            let all = stored_rates(&state)?;
+            let mut drops = StoredRates::garbage(&all, &state.configs(), now);
+            // A layer needs the table below it.
+            for rates in all.iter().take(if drops.is_empty() { 0 } else { all.len() }) {
+                let first = state.keyed::<RatesChunk>(&rates.id.chunk_key(0))?;
+                let root = first.and_then(|chunk| RateTable::root_of(&chunk.0));
+                drops.retain(|drop| !matches!(drop, DeckCommand::Drop { seen, .. } if Some(seen.id) == root));
+            }
+            Ok::<_, StateError>(drops.pop())
         };
         match holdline_raft::offload(&self.tasks, garbage).await {
             Ok(Ok(Some(drop))) => {

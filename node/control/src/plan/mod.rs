@@ -79,7 +79,7 @@ impl PlanContext {
 
     /// Checks a new version against the rows, and returns both under it, with the names of the rows
     /// whose meaning may differ. The rows up to the revision `checked` are known to be valid.
-    fn with_rows(
+    pub(crate) fn with_rows(
         &self,
         plan: &mut ConfigPlan,
         checked: Option<u64>,
@@ -485,7 +485,7 @@ fn check_names(
     Ok(())
 }
 
-/// Describes the decks that lose more prefixes than a carrier's routine update removes.
+/// Describes the decks that lose more prefixes than a carrier's routine update removes, or whose prices jump.
 fn removed_prefixes(
     old: &SharedConfig,
     new: &SharedConfig,
@@ -494,9 +494,12 @@ fn removed_prefixes(
     let mut effects = Vec::new();
     for was in &old.decks {
         let is = new.decks.iter().find(|deck| deck.name == was.name);
-        if let Some(lost) = lost_prefixes(was.rates, is.and_then(|deck| deck.rates), context)? {
-            effects.push(format!("removes {lost} from deck \"{}\"", was.name));
-        }
+        let (lost, tenfold) = compared(was.rates, is.and_then(|deck| deck.rates), context)?;
+        effects.extend(lost.map(|lost| format!("removes {lost} from deck \"{}\"", was.name)));
+        // A markup follows its base, which is named.
+        effects.extend((tenfold > 0 && was.base.is_none()).then(|| {
+            format!("changes the price of {} in deck \"{}\" tenfold or more", counted(tenfold, "prefix"), was.name)
+        }));
     }
     Ok(effects)
 }
@@ -594,20 +597,25 @@ fn lost_prefixes(
     new: Option<RatesId>,
     context: &PlanContext,
 ) -> Result<Option<String>, ClusterApiError> {
+    Ok(compared(old, new, context)?.0)
+}
+
+/// Like [`lost_prefixes`], and also returns the number of prefixes whose price changes tenfold.
+fn compared(old: Option<RatesId>, new: Option<RatesId>, context: &PlanContext) -> Result<(Option<String>, usize), ClusterApiError> {
     // An unreadable table must not prevent its replacement.
-    let before = old.filter(|_| old != new).and_then(|id| context.rates(id).ok());
-    let Some(before) = before else { return Ok(None) };
+    let known = old.filter(|_| old != new).and_then(|id| Some((id, context.rates(id).ok()?)));
+    let Some((id, whole)) = known else { return Ok((None, 0)) };
     let after = new.map(|id| context.rates(id)).transpose()?.unwrap_or_default();
-    let all = before.priced_prefixes(context.utc);
+    let parts = whole.differing_parts(id, &after);
+    let [before, after] = parts.as_ref().map_or([&*whole, &*after], <[_; 2]>::each_ref);
     let soon = context.utc + EXPIRES_SOON;
     // A comparison reads every row, so it is repeated only if its result can differ.
     let is_constant = before.is_constant(context.utc, soon) && after.is_constant(context.utc, soon);
-    let later = (!is_constant).then_some(soon);
-    Ok(std::iter::once(context.utc).chain(later).find_map(|at| {
-        let removed = before.changes(&after, at).removed;
-        let is_routine = removed * 100 <= all * ROUTINE_REMOVAL_PERCENT;
-        (!is_routine).then(|| format!("{removed} of {all} prefixes"))
-    }))
+    let now = before.changes(after, context.utc);
+    let removed = now.removed.max(if is_constant { 0 } else { before.changes(after, soon).removed });
+    let all = if removed > 0 { whole.priced_prefixes(context.utc) } else { 0 };
+    let is_routine = removed * 100 <= all * ROUTINE_REMOVAL_PERCENT;
+    Ok(((!is_routine).then(|| format!("{removed} of {all} prefixes")), now.tenfold))
 }
 
 fn shorter_retention(

@@ -144,7 +144,7 @@ impl<'a> Drafter<'a> {
         let setup = NodeSetup { config: &context.config, has_dns };
         let cipher =
             SecretCipher::new(&context.config.cluster.key).in_format(context.state.format());
-        let mut drafter = Self { context, setup, cipher, draft };
+        let mut drafter = Self { context, setup, cipher, progress, draft };
         match &change.to {
             NewRows::Edited { tenant, edit } => drafter.edit(change, tenant, edit)?,
             NewRows::Imported { file, replace } => drafter.import(file, *replace)?,

@@ -7,6 +7,39 @@ use time::{Date, Month, Time};
 use super::vocabulary::CellWords;
 use crate::{DateOrder, DeckZone, ZoneOffset};
 
+/// Reads a column of times, whose order of day and month follows from the whole column.
+#[derive(Clone, Debug)]
+pub struct DateReader {
+    zone: DeckZone,
+    order: Option<DateOrder>,
+}
+
+impl DateReader {
+    /// `zone` is that of the times that state none.
+    #[must_use]
+    pub const fn new(zone: DeckZone) -> Self {
+        Self { zone, order: None }
+    }
+
+    /// Looks at a cell before any is read.
+    pub fn observe(&mut self, cell: &str) {
+        if self.order.is_none() && cell.find(['/', '.', '-']).is_some_and(|at| at <= 2) {
+            self.order = match both_ways(cell) {
+                [Some(_), None] => Some(DateOrder::DayFirst),
+                [None, Some(_)] => Some(DateOrder::MonthFirst),
+                _ => cell.split(' ').next().is_some_and(|day| day.contains('.')).then_some(DateOrder::DayFirst),
+            };
+        }
+    }
+
+    /// Returns `None` if the cell is not a time, or can be read as two.
+    #[must_use]
+    pub fn read(&self, cell: &str) -> Option<Millis> {
+        let with = |order| read(cell, order, &self.zone, false);
+        self.order.map_or_else(|| with(DateOrder::DayFirst).filter(|at| with(DateOrder::MonthFirst) == Some(*at)), with)
+    }
+}
+
 /// Parses a date with an optional time. With `is_end`, a date without a time means the end of that
 /// day.
 pub(super) fn read(cell: &str, order: DateOrder, zone: &DeckZone, is_end: bool) -> Option<Millis> {

@@ -27,6 +27,7 @@ use holdline_table::{PREVIEW_ROWS, Sheet, SheetReader, TableError, is_workbook, 
 use holdline_types::{Millis, RatesId};
 
 pub(crate) use cells::seconds;
+pub use dates::DateReader;
 pub use error::{ImportError, RowError, RowProblem};
 
 use crate::layer::{Layer, MAX_LAYER_ROWS};

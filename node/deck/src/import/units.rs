@@ -30,6 +30,7 @@ pub(super) fn scales(header: &SheetHeader, report: &mut ImportReport) -> (Scales
         let has_no_unit = vocabulary::currency(&heading).is_none();
         let mut scale = (1_u64, 1_u64);
         if let Some(factor) = report.layout.scale {
+            report.doubts.extend((factor == Price(0)).then(|| "a scale of 0 makes every call free".to_owned()));
             report.guesses.push(format!("the column {name:?} is multiplied by {factor}"));
             scale = (factor.0, Price::ONE.0);
         } else if words.has(UNCLEAR) {

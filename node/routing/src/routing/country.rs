@@ -28,6 +28,12 @@ impl Routing {
         Self { bars_premium: true, ..self }
     }
 
+    /// Returns the calling code of the cluster's country, or an empty string if it has none.
+    #[must_use]
+    pub fn country_code(&self) -> &'static str {
+        self.home.map_or("", |plan| plan.code)
+    }
+
     /// Returns the country of a caller.
     pub(super) fn country_of(&self, origin: &CallOrigin<'_>) -> Option<&'static DialPlan> {
         let of = |rules: &Rules| match (&rules.country, rules.named_countries().next()) {

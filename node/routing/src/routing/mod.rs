@@ -35,6 +35,7 @@ mod policy;
 mod portability;
 mod reach;
 mod recording;
+mod reprice;
 mod route;
 mod sale;
 mod select;
@@ -79,6 +80,7 @@ pub use policy::{
 };
 pub use portability::with_portability;
 pub use recording::{DocumentRecording, RecordingMode, RecordingPolicy, TenantRecording};
+pub use reprice::Repriced;
 pub use route::Route;
 pub use sale::{SaleRequest, SellDeck, SellPolicy, SellTerms, UnpricedPolicy};
 pub use select::{Selector, TrunkChoice, TrunkRequest};

@@ -116,7 +116,17 @@ impl Pricing {
     }
 }
 
+fn charged_ms(period: Option<&Range<Millis>>) -> u64 {
+    period.map_or(0, |period| period.end.since(period.start).max(1))
+}
+
 impl Rating {
+    /// Returns the length of `cost_period`.
+    #[must_use]
+    pub fn cost_ms(&self) -> u64 {
+        charged_ms(self.cost_period.as_ref())
+    }
+
     /// Rates a call for which the tenant pays `ms`. Any `cost_period` costs at least the minimum.
     #[must_use]
     pub fn new(
@@ -125,8 +135,7 @@ impl Rating {
         cost_rate: Option<Arc<Rate>>,
         cost_period: Option<Range<Millis>>,
     ) -> Self {
-        let cost_ms =
-            cost_period.as_ref().map_or(0, |period| period.end.since(period.start).max(1));
+        let cost_ms = charged_ms(cost_period.as_ref());
         let (billed_seconds, price) = match decision.map(|decision| &decision.pricing) {
             Some(Pricing::Rated(rate)) => (Some(rate.billed_seconds(ms)), Some(rate.charge(ms))),
             Some(Pricing::Free) => (Some(0), Some(Money::ZERO)),
@@ -165,6 +174,19 @@ impl Cdr {
     #[must_use]
     pub fn pricing(&self) -> &Pricing {
         self.decision.as_ref().map_or(&Pricing::NoDeck, |decision| &decision.pricing)
+    }
+
+    /// Returns the URIs by which the call was priced: the called one, the caller's, and that of the party
+    /// that a forwarded or transferred call has presented.
+    #[must_use]
+    pub fn priced_numbers(&self) -> (&str, &str, Option<&str>) {
+        use crate::TransferKind::{Forward, Transfer};
+        let is_forward = self.decision.as_ref().is_some_and(|decision| decision.is_forward)
+            || matches!(self.details.kind, Some(Forward | Transfer));
+        match self.details.diverted_by.as_deref().filter(|_| is_forward) {
+            Some(by) => (&self.to, by, Some(&self.from)),
+            None => (&self.to, &self.from, None),
+        }
     }
 
     /// Returns the currency of the price and the cost.

@@ -15,7 +15,9 @@ use toml::{Table, Value};
 use super::resource::{Resource, Translated, name_from};
 use super::rows::{Column, Dialect, Loss, Row, Rows};
 
-const COLUMNS: [Column; 5] = [
+pub(super) const KEY: &str = "setid set_id";
+
+pub(super) const COLUMNS: [Column; 5] = [
     Column::Number("setid"),
     Column::Word("destination"),
     Column::Number("flags"),
@@ -126,10 +128,9 @@ struct Translation {
 }
 
 pub(super) fn translate(
-    text: &str,
+    rows: Rows,
     algorithms: &[SetAlgorithm],
 ) -> Result<Translated, AlgorithmError> {
-    let rows = Rows::parse(text, &COLUMNS);
     let mut all = Translation {
         dialect: rows.dialect,
         trunks: BTreeMap::new(),

@@ -19,16 +19,16 @@ use crate::output::Console;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct SourceArgs {
-    /// Destinations of the dispatcher module: dispatcher.list, a db_text table, or a tab-separated
-    /// export with a header line
+    /// Destinations of the dispatcher module: dispatcher.list, a db_text table, or the database
+    /// table as CSV or XLSX
     #[arg(long, value_name = "FILE", required_unless_present = "permissions")]
     dispatcher: Option<PathBuf>,
     /// Algorithm that your script passes to ds_select_dst, for all sets or for one. May be repeated
     #[arg(long, value_name = "[SET=]NUMBER", value_parser = SetAlgorithm::parse)]
     #[arg(requires = "dispatcher")]
     algorithm: Vec<SetAlgorithm>,
-    /// Addresses of the permissions module: an address file, a db_text table, or a tab-separated
-    /// export with a header line
+    /// Addresses of the permissions module: an address file, a db_text table, or the database
+    /// table as CSV or XLSX
     #[arg(long, value_name = "FILE")]
     permissions: Option<PathBuf>,
     /// Tenant of the addresses, which makes them a customer's trunks. It is created if necessary
@@ -64,6 +64,13 @@ impl From<ImportError> for CliError {
     }
 }
 
+fn read(path: &Path, columns: &[rows::Column], key: &'static str) -> Result<rows::Rows, CliError> {
+    const MAX_BYTES: usize = 16 << 20;
+    rows::Rows::parse(&crate::command::read_file(path, MAX_BYTES)?, columns, key).map_err(|error| {
+        CliError::Command { exit_code: USAGE, error: format!("{}: {error}", path.display()).into() }
+    })
+}
+
 /// Reads the lists, and prints a warning for each loss.
 pub(crate) fn translate(args: &SourceArgs, output: &mut Console) -> Result<Translation, CliError> {
     let mut resources = Vec::new();
@@ -80,11 +87,11 @@ pub(crate) fn translate(args: &SourceArgs, output: &mut Console) -> Result<Trans
         Ok(())
     };
     if let Some(file) = &args.dispatcher {
-        let translated = dispatcher::translate(&config_file::read(file)?, &args.algorithm);
+        let translated = dispatcher::translate(read(file, &dispatcher::COLUMNS, dispatcher::KEY)?, &args.algorithm);
         add(file, translated.map_err(ImportError::from)?)?;
     }
     if let Some(file) = &args.permissions {
-        let mut translated = permissions::translate(&config_file::read(file)?);
+        let mut translated = permissions::translate(read(file, &permissions::COLUMNS, permissions::KEY)?);
         if let Some(tenant) = &args.tenant {
             translated.resources.iter_mut().for_each(|trunk| trunk.set("tenant", tenant.as_str()));
         }

@@ -9,7 +9,9 @@ use holdline_routing::Cidr;
 use super::resource::{Resource, Translated, name_from};
 use super::rows::{Column, Dialect, Row, Rows};
 
-const COLUMNS: [Column; 5] = [
+pub(super) const KEY: &str = "grp ip_addr ip";
+
+pub(super) const COLUMNS: [Column; 5] = [
     Column::Number("grp"),
     Column::Word("ip_addr"),
     Column::Number("mask"),
@@ -17,8 +19,7 @@ const COLUMNS: [Column; 5] = [
     Column::Word("tag"),
 ];
 
-pub(super) fn translate(text: &str) -> Translated {
-    let rows = Rows::parse(text, &COLUMNS);
+pub(super) fn translate(rows: Rows) -> Translated {
     let dialect = rows.dialect;
     let mut trunks: BTreeMap<String, Vec<Cidr>> = BTreeMap::new();
     let mut owners: BTreeMap<Cidr, String> = BTreeMap::new();

@@ -1,10 +1,15 @@
-//! Reads the rows of a Kamailio list file, a `db_text` table, or a tab-separated SQL export.
+//! Reads the rows of a Kamailio list file, a `db_text` table, or an export of an SQL table as CSV or XLSX.
 //!
 //! Invariant: nothing in a file is dropped silently. A reader takes the columns that it translates
 //! out of a [`Row`], and [`Rows::translate`] reports those that remain.
 
 use std::collections::BTreeMap;
 use std::str::FromStr;
+
+use holdline_table::{Schema, Sheet, Table, TableError, is_workbook};
+
+/// Far more than a configuration can hold.
+const MAX_ROWS: usize = 100_000;
 
 /// The server that a file comes from. Their tables differ in columns and in meaning.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -60,28 +65,33 @@ pub(super) struct Rows {
 }
 
 impl Rows {
-    /// Detects the format from the first line. `columns` applies to a list file, which has no
-    /// header.
-    pub(super) fn parse(text: &str, columns: &[Column]) -> Self {
-        let mut lines = (1..)
-            .zip(text.trim_start_matches('\u{feff}').lines())
-            .filter(|(_, line)| !line.trim().is_empty() && !line.trim_start().starts_with('#'))
-            .peekable();
-        let header = lines.peek().and_then(|(_, line)| header(line));
-        let is_opensips = |name: &&str| ["ip", "state", "weight"].contains(name);
-        let dialect = match &header {
-            Some((names, _)) if names.iter().any(is_opensips) => Dialect::OpenSips,
-            _ => Dialect::Kamailio,
+    /// `columns` applies to a list file, which has no header. `key` has the headings of which a table has one.
+    pub(super) fn parse(file: &[u8], columns: &[Column], key: &'static str) -> Result<Self, TableError> {
+        let sheet = (!is_workbook(file)).then(|| Sheet::of_text(file)).transpose()?;
+        let text = sheet.as_ref().map_or("", |sheet| &sheet.text);
+        sheet.iter().try_for_each(|sheet| sheet.count_lines(MAX_ROWS).map(drop))?;
+        let mut lines = (1..).zip(text.lines()).filter(|(_, line)| !line.trim().is_empty() && !line.trim_start().starts_with('#')).peekable();
+        let declared = lines.peek().and_then(|(_, line)| declared_columns(line));
+        let is_heading = |heading: &str| {
+            columns.iter().any(|&(Column::Number(name) | Column::Word(name) | Column::Attributes(name))| name == heading) || heading == "id"
         };
-        let rows = lines.skip(usize::from(header.is_some())).map(|(line, text)| {
-            let mut values = match &header {
-                Some((names, separator)) => table_values(text, names, *separator),
-                None => list_values(text, columns),
-            };
-            values.retain(|name, value| name != "id" && !["", "NULL"].contains(&value.as_str()));
+        let schema = Schema { key, is_heading: &is_heading, is_record: &|_| false, max_rows: MAX_ROWS };
+        let (names, values): (Vec<String>, Vec<_>) = match (declared, Table::open(file, &schema)) {
+            (Some(names), _) => {
+                let values = lines.skip(1).map(|(line, text)| (line, db_text_values(text, &names))).collect();
+                (names.into_iter().map(str::to_owned).collect(), values)
+            }
+            (None, Err(TableError::NoColumn(_))) if sheet.is_some() => {
+                (Vec::new(), lines.map(|(line, text)| (line, list_values(text, columns))).collect())
+            }
+            (None, table) => table_values(&table?)?,
+        };
+        let is_opensips = names.iter().any(|name| ["ip", "state", "weight"].contains(&name.as_str()));
+        let rows = values.into_iter().map(|(line, mut values)| {
+            values.retain(|name, value| name != "id" && !["", "NULL", "\\N"].contains(&value.as_str()));
             Row { line, values, losses: Vec::new() }
         });
-        Self { dialect, rows: rows.collect() }
+        Ok(Self { dialect: if is_opensips { Dialect::OpenSips } else { Dialect::Kamailio }, rows: rows.collect() })
     }
 
     /// Calls `translate` for each row, and returns the losses. An error skips the row.
@@ -107,21 +117,27 @@ impl Rows {
     }
 }
 
-/// Returns the column names and the separator, if `line` is the header of a table.
-fn header(line: &str) -> Option<(Vec<&str>, char)> {
-    if !line.starts_with(|first: char| first.is_ascii_alphabetic()) {
-        return None;
-    }
-    // db_text declares its columns as `id(int,auto) setid(int)`.
-    let typed = line.split_whitespace().map(|column| Some(column.split_once('(')?.0));
-    match typed.collect::<Option<Vec<_>>>() {
-        Some(names) => Some((names, ':')),
-        None => line.contains('\t').then(|| (line.split('\t').collect(), '\t')),
-    }
+/// Returns the columns, if `line` declares them as `db_text` does: `id(int,auto) setid(int)`.
+fn declared_columns(line: &str) -> Option<Vec<&str>> {
+    let names = line.split_whitespace().map(|column| Some(column.strip_suffix(')')?.split_once('(')?.0));
+    names.collect()
 }
 
-/// Both `db_text` and `mysql --batch` escape the separator with a backslash.
-fn table_values(line: &str, names: &[&str], separator: char) -> BTreeMap<String, String> {
+type Values = BTreeMap<String, String>;
+
+/// Returns the headings, and each row with its line.
+fn table_values(table: &Table<'_>) -> Result<(Vec<String>, Vec<(usize, Values)>), TableError> {
+    let names: Vec<String> = table.keys().iter().map(|key| if key == "set_id" { "setid".to_owned() } else { key.clone() }).collect();
+    let mut records = table.records(&(0..names.len()).collect::<Vec<_>>());
+    let mut rows = Vec::new();
+    while let Some(row) = records.next_row()? {
+        let values = names.iter().enumerate().map(|(index, name)| (name.clone(), row.verbatim(index).to_owned()));
+        rows.push((row.line as usize, values.collect()));
+    }
+    Ok((names, rows))
+}
+
+fn db_text_values(line: &str, names: &[&str]) -> Values {
     let mut values = Vec::new();
     let mut value = String::new();
     let mut chars = line.chars();
@@ -131,7 +147,7 @@ fn table_values(line: &str, names: &[&str], separator: char) -> BTreeMap<String,
                 'n' | 'r' | 't' | '0' => ' ',
                 other => other,
             })),
-            _ if next == separator => values.push(std::mem::take(&mut value)),
+            ':' => values.push(std::mem::take(&mut value)),
             _ => value.push(next),
         }
     }

@@ -2,13 +2,14 @@
 //! calls that were admitted, and the source address and PoP are not replayed.
 
 use std::collections::HashSet;
-use std::io::BufRead;
+use std::io::{BufRead, Read as _};
 use std::net::{IpAddr, Ipv4Addr};
 
-use holdline_api::{CSV_HEADER, time};
+use holdline_api::{CSV_HEADER, CdrId, time};
 use holdline_model::Name;
 use holdline_model::limit::Operation;
 use holdline_routing::Routing;
+use holdline_table::{Schema, Table, TableError};
 use serde::Deserialize;
 
 use super::OfferedRequest;
@@ -36,6 +37,10 @@ pub(crate) enum CdrsError {
     Empty,
     #[error("the file has more than {max} CDRs; export a shorter period with --from and --to")]
     TooMany { max: usize },
+    #[error("the file is larger than 1 GiB; export it as JSON Lines, or export a shorter period")]
+    TooLarge,
+    #[error(transparent)]
+    Table(#[from] TableError),
     #[error("cannot read the file: {0}")]
     Read(#[from] std::io::Error),
 }
@@ -53,31 +58,29 @@ struct CdrRow {
 }
 
 /// Parses a CDR export.
-pub(crate) fn read(lines: impl BufRead) -> Result<RecordedCalls, CdrsError> {
+pub(crate) fn read(mut file: impl BufRead) -> Result<RecordedCalls, CdrsError> {
     let mut names = NameTable::default();
-    let mut columns: Option<CdrColumns> = None;
     let mut offers = Vec::new();
-    for (at, line) in lines.lines().enumerate() {
-        let invalid = |why| CdrsError::Line { line: at + 1, why };
-        let line = line?;
-        if line.trim().is_empty() {
-            continue;
-        }
-        let row = if line.starts_with('{') {
-            serde_json::from_str(&line).map_err(|error| invalid(error.to_string()))?
-        } else {
-            let cells = cells(&line).ok_or_else(|| invalid("unterminated quote".to_owned()))?;
-            if cells.first().is_some_and(|first| first == "id") {
-                columns = Some(CdrColumns::new(&cells).map_err(invalid)?);
-                continue;
-            }
-            let columns = columns.get_or_insert_with(CdrColumns::standard);
-            columns.row(&cells).map_err(invalid)?
-        };
+    let mut add = |line: usize, row: Result<CdrRow, String>| {
         if offers.len() >= MAX_RECORDS {
             return Err(CdrsError::TooMany { max: MAX_RECORDS });
         }
-        offers.push(offer(&row, &mut names).map_err(invalid)?);
+        offers.push(row.and_then(|row| offer(&row, &mut names)).map_err(|why| CdrsError::Line { line, why })?);
+        Ok(())
+    };
+    if file.fill_buf()?.trim_ascii_start().first().is_none_or(|first| *first == b'{') {
+        for (line, text) in (1..).zip(file.lines()) {
+            let text = text?;
+            if !text.trim().is_empty() {
+                add(line, serde_json::from_str(&text).map_err(|error| error.to_string()))?;
+            }
+        }
+    } else {
+        let mut bytes = Vec::new();
+        if file.take(MAX_TABLE_BYTES + 1).read_to_end(&mut bytes)? as u64 > MAX_TABLE_BYTES {
+            return Err(CdrsError::TooLarge);
+        }
+        read_table(&bytes, add)?;
     }
     offers.sort_by_key(|offer: &OfferedRequest| offer.at_ms);
     let (Some(first), Some(last)) = (offers.first(), offers.last()) else {
@@ -130,83 +133,29 @@ impl NameTable {
     }
 }
 
-/// The column names of a CSV file, in order.
-struct CdrColumns(Vec<String>);
-
-impl CdrColumns {
-    fn standard() -> Self {
-        Self(CSV_HEADER.trim_end().split(',').map(str::to_owned).collect())
+/// Reads CSV or XLSX. A resumed export has no header.
+fn read_table(file: &[u8], mut add: impl FnMut(usize, Result<CdrRow, String>) -> Result<(), CdrsError>) -> Result<(), CdrsError> {
+    let standard = || CSV_HEADER.trim_end().split(',');
+    let is_heading = |key: &str| standard().any(|known| known == key);
+    let is_record = |cell: &str| cell.parse::<CdrId>().is_ok();
+    let table = Table::open(file, &Schema { key: "tenant", is_heading: &is_heading, is_record: &is_record, max_rows: MAX_RECORDS })?;
+    let mut columns = Vec::new();
+    for name in ["tenant", "trunk_in", "trunk_out", "from", "to", "started_at", "ended_at"] {
+        let usual = standard().position(|known| known == name).filter(|_| table.header_line().is_none());
+        columns.push(table.column(name)?.or(usual).ok_or(TableError::NoColumn(name))?);
     }
-
-    fn new(header: &[String]) -> Result<Self, String> {
-        let columns = Self(header.to_vec());
-        for needed in ["tenant", "trunk_in", "trunk_out", "from", "to", "started_at", "ended_at"] {
-            if !columns.0.iter().any(|column| column == needed) {
-                return Err(format!("the column {needed} is missing"));
-            }
-        }
-        Ok(columns)
+    let mut records = table.records(&(0..table.keys().len()).collect::<Vec<_>>());
+    while let Some(row) = records.next_row()? {
+        let [tenant, trunk_in, trunk_out, from, to, started_at, ended_at] = std::array::from_fn(|at| {
+            // The export prefixes an apostrophe to cells that a spreadsheet would treat as formulas.
+            row.verbatim(columns[at]).trim_prefix('\'').to_owned()
+        });
+        add(row.line as usize, Ok(CdrRow { tenant, trunk_in, trunk_out: Some(trunk_out), from, to, started_at, ended_at }))?;
     }
-
-    fn row(&self, cells: &[String]) -> Result<CdrRow, String> {
-        if cells.len() != self.0.len() {
-            return Err(format!("{} columns, expected {}", cells.len(), self.0.len()));
-        }
-        let cell = |name: &str| {
-            let at = self.0.iter().position(|column| column == name);
-            let text = at.and_then(|at| cells.get(at)).map(String::as_str).unwrap_or_default();
-            // The export prefixes an apostrophe to cells that a spreadsheet would treat as
-            // formulas.
-            let unescaped =
-                text.strip_prefix('\'').filter(|rest| rest.starts_with(FORMULA_PREFIXES));
-            unescaped.unwrap_or(text).to_owned()
-        };
-        Ok(CdrRow {
-            tenant: cell("tenant"),
-            trunk_in: cell("trunk_in"),
-            trunk_out: Some(cell("trunk_out")),
-            from: cell("from"),
-            to: cell("to"),
-            started_at: cell("started_at"),
-            ended_at: cell("ended_at"),
-        })
-    }
+    Ok(())
 }
 
-/// Splits a CSV line into cells (RFC 4180). Returns `None` if a quote is unterminated.
-fn cells(line: &str) -> Option<Vec<String>> {
-    let mut cells = Vec::new();
-    let mut rest = line.trim_end_matches('\r');
-    loop {
-        let mut cell = String::new();
-        if let Some(mut quoted) = rest.strip_prefix('"') {
-            loop {
-                let (part, after) = quoted.split_once('"')?;
-                cell.push_str(part);
-                match after.strip_prefix('"') {
-                    Some(more) => {
-                        cell.push('"');
-                        quoted = more;
-                    }
-                    None => {
-                        rest = after;
-                        break;
-                    }
-                }
-            }
-        }
-        let end = rest.find(',').unwrap_or(rest.len());
-        let (part, after) = rest.split_at(end);
-        cell.push_str(part);
-        cells.push(cell);
-        match after.strip_prefix(',') {
-            Some(after) => rest = after,
-            None => return Some(cells),
-        }
-    }
-}
-
-const FORMULA_PREFIXES: [char; 5] = ['=', '+', '-', '@', '\t'];
+const MAX_TABLE_BYTES: u64 = 1 << 30;
 
 /// Maximum number of CDRs in a simulation. They take about 1.5 GiB of memory.
 const MAX_RECORDS: usize = 5_000_000;

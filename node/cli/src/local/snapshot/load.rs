@@ -14,7 +14,7 @@ use holdline_api::{
 use holdline_model::{CdrRange, ClusterId};
 use holdline_storage::backup::{BackupError, BackupHeader, CdrUpload, FrameReader, verify_state};
 
-use super::progress::ProgressBar;
+use crate::progress::Progress;
 use super::source::CdrSource;
 use super::{BackupCommandError, KeyArgs, invalid};
 use crate::error::{CDRS_MISSING, CliError};
@@ -45,7 +45,9 @@ struct Bodies {
     /// The size and the start of the current request.
     sent: usize,
     began: Instant,
-    progress: ProgressBar,
+    progress: Progress,
+    /// The size of the backup.
+    bytes: u64,
     has_ended: bool,
     /// Ends the file. The request completes normally, so that the batches before it are kept.
     error: Option<BackupError>,
@@ -182,7 +184,8 @@ impl Bodies {
             batch: Cursor::default(),
             sent: 0,
             began: Instant::now(),
-            progress: ProgressBar::new(bytes),
+            progress: Progress::new(),
+            bytes,
             has_ended: error.is_some(),
             error,
         })
@@ -204,13 +207,13 @@ impl Bodies {
             if self.advance() {
                 let stored = node.upload(api::load_cdrs(&query), self);
                 let stored = stored.inspect_err(|_| {
-                    self.progress.end();
+                    self.progress = Progress::new();
                     output.note("the load was interrupted: run the command again to continue it");
                 })?;
                 loaded += stored.loaded;
             }
         }
-        self.progress.end();
+        self.progress = Progress::new();
         Ok(loaded)
     }
 
@@ -229,7 +232,7 @@ impl Bodies {
             self.has_ended = true;
             return Ok(false);
         };
-        self.progress.show(self.reader.at());
+        self.progress.show_bytes(self.reader.at(), Some(self.bytes));
         let range = batch.range;
         let mut encoded = Vec::new();
         for part in batch.clip(&self.wanted) {

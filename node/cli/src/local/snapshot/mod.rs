@@ -3,9 +3,9 @@
 //! The node streams its state over the admin API, and the client encrypts it. The backup key
 //! therefore exists only on the host that makes backups.
 
+mod entry_counter;
 mod load;
 mod offline;
-mod progress;
 mod replaced;
 mod restore;
 mod save;

@@ -13,7 +13,7 @@ use holdline_raft::{ReplayedLog, replay_log};
 use holdline_storage::backup::{BackupError, BackupMetadata, CdrSelection, OnGap};
 use holdline_storage::{ClockFile, DataDir, SyncMark};
 
-use super::progress::EntryCounter;
+use super::entry_counter::EntryCounter;
 use crate::error::CliError;
 use crate::output::Console;
 

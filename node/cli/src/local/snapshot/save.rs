@@ -15,7 +15,7 @@ use holdline_storage::backup::{
 use holdline_storage::encryption::EncryptionKey;
 
 use super::offline::{self, OfflineArgs};
-use super::progress::ProgressBar;
+use crate::progress::Progress;
 use super::{BackupCommandError, KeyArgs, check_complete, covered, invalid, open, required_key};
 use crate::error::CliError;
 use crate::output::Console;
@@ -107,7 +107,7 @@ fn write_backup(
     getrandom::fill(&mut nonce).map_err(CliError::failed)?;
     let encryption = Some(BackupEncryption { key: key.id(), nonce });
     let header = BackupHeader { encryption, ..reader.header().clone() };
-    let mut progress = ProgressBar::new(header.metadata.estimated_bytes);
+    let mut progress = Progress::new();
     let bytes = if args.is_standard_output() {
         let sink = StandardOutput(output);
         copy_encrypted(
@@ -133,7 +133,7 @@ fn write_backup(
         std::fs::rename(&partial, &args.file).map_err(io)?;
         bytes
     };
-    progress.end();
+    drop(progress);
     if let CdrSelection::Since { from, .. } = selection
         && from < header.cdrs.from
     {
@@ -167,7 +167,7 @@ fn copy_encrypted<W: Write>(
     name: &Path,
     header: &BackupHeader,
     key: &EncryptionKey,
-    progress: &mut ProgressBar,
+    progress: &mut Progress,
 ) -> Result<(W, u64), BackupCommandError> {
     let unwritable = |cause| invalid(name, cause);
     let mut writer = FrameWriter::begin(sink, header, Some(key)).map_err(unwritable)?;
@@ -175,7 +175,7 @@ fn copy_encrypted<W: Write>(
         let frame = reader.next_frame().map_err(unreadable)?;
         let is_last = frame == BackupFrame::End;
         writer.frame(frame).map_err(unwritable)?;
-        progress.show(writer.bytes());
+        progress.show_bytes(writer.bytes(), Some(header.metadata.estimated_bytes));
         if is_last {
             let bytes = writer.bytes();
             let mut sink = writer.into_inner();
