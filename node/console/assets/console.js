@@ -271,8 +271,9 @@ const clicks = {
     button.disabled = true;
     try {
       const path = button.form ? `${button.dataset.path}?${fields(button.form)}` : button.dataset.path;
-      const response = await post(path, null, UPLOAD_MS);
-      const href = URL.createObjectURL(await response.blob());
+      const received = post(path, null, UPLOAD_MS).then(async (it) => [it, await it.blob()]);
+      const [response, file] = await withProgress(received, $("toast"));
+      const href = URL.createObjectURL(file);
       Object.assign(document.createElement("a"), { href, download: button.dataset.file }).click();
       URL.revokeObjectURL(href);
       if (response.status === 206) toast("The file lacks some calls. Narrow the search, or use holdline cdr export.");
@@ -317,7 +318,32 @@ const fields = (form, button) => new URLSearchParams([...new FormData(form, butt
 async function send(step, form, entries) {
   const [path, upload] = [`${step}/${form.dataset.form}`, form.querySelector("[type=file]")];
   const sent = upload ? post(`${path}?${entries}`, new Blob([...upload.files]), UPLOAD_MS) : post(path, entries, CHANGE_MS);
-  return (await sent).text();
+  return (await (upload ? withProgress(sent, $("plan"), () => post("progress").then((it) => it.json())) : sent)).text();
+}
+
+// Shows a progress bar in `place` while work takes over a second. `ask` returns how far it is.
+async function withProgress(work, place, ask = async () => ({})) {
+  const [row, bar, text] = ["label", "progress", "span"].map((name) => document.createElement(name));
+  row.className = "more";
+  row.append(bar, " ", text);
+  let isDone = false;
+  const poll = async () => {
+    const { step, done, total } = await ask().catch(() => ({}));
+    if (isDone) return;
+    if (total) Object.assign(bar, { max: total, value: done });
+    else bar.removeAttribute("value");
+    text.textContent = step ?? "working";
+    if (!row.isConnected) place.append(row);
+    timer = setTimeout(poll, 500);
+  };
+  let timer = setTimeout(poll, 1000);
+  try {
+    return await work;
+  } finally {
+    isDone = true;
+    clearTimeout(timer);
+    row.remove();
+  }
 }
 
 const submits = {

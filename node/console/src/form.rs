@@ -13,12 +13,14 @@ mod call;
 mod config;
 mod customer;
 mod deck;
+mod deck_price;
 mod field;
 mod groups;
 mod number;
 mod resource;
 mod route_test;
 mod tenant;
+mod user_import;
 
 use std::collections::BTreeMap;
 
@@ -54,7 +56,9 @@ pub(crate) enum Form {
     Number,
     NumberImport,
     Deck,
+    DeckPrice,
     User,
+    UserImport,
     Token,
     TokenRenewal,
 }
@@ -83,12 +87,17 @@ const FORMS: &[(&str, Form)] = &[
     ("numbers/edit", Form::Number),
     ("numbers/import", Form::NumberImport),
     ("decks/upload", Form::Deck),
+    ("decks/price", Form::DeckPrice),
     ("users/edit", Form::User),
+    ("users/import", Form::UserImport),
     ("users/domain", Form::Resource(Resource::Domain)),
     ("sinks/edit", Form::Resource(Resource::Sink)),
     ("tokens/create", Form::Token),
     ("tokens/renew", Form::TokenRenewal),
 ];
+
+/// The kinds of files that a browser offers for a table.
+const TABLE_FILES: &str = ".csv,.tsv,.txt,.xlsx";
 
 /// What a form is opened for.
 #[derive(Clone, Copy)]
@@ -292,7 +301,9 @@ impl Form {
             Self::Number => api::put_number::ENDPOINT,
             Self::NumberImport => api::import_numbers::ENDPOINT,
             Self::Deck => api::put_deck::ENDPOINT,
+            Self::DeckPrice => api::put_deck_price::ENDPOINT,
             Self::User => api::put_user::ENDPOINT,
+            Self::UserImport => api::import_users::ENDPOINT,
             Self::Token => api::create_token::ENDPOINT,
             Self::TokenRenewal => api::renew_token::ENDPOINT,
         }
@@ -315,6 +326,8 @@ impl Form {
             Self::Number => number::layout(user, subject).await,
             Self::NumberImport => Ok(number::import_layout()),
             Self::Deck => deck::layout(user, name).await,
+            Self::DeckPrice => deck_price::layout(user, name).await,
+            Self::UserImport => Ok(user_import::layout()),
             Self::User => access::user_layout(user, name).await,
             Self::Token => Ok(access::token_layout(user)),
             Self::TokenRenewal => Ok(access::renewal_layout(name)),
@@ -334,7 +347,7 @@ impl Form {
         };
         // A file is the body, and its form's entries are in the query. The file is streamed to the
         // API, which limits its size and the number of imports.
-        let has_file = matches!(self, Self::Deck | Self::NumberImport | Self::CustomerImport);
+        let has_file = matches!(self, Self::Deck | Self::NumberImport | Self::CustomerImport | Self::UserImport);
         let (unread, file) = if has_file { (Body::empty(), body) } else { (body, Body::empty()) };
         let (turn, entries) = user.form(unread).await?;
         let _turn = (!has_file).then_some(turn);
@@ -358,6 +371,8 @@ impl Form {
             Self::Number => number::submit(user, draft).await,
             Self::NumberImport => number::import(user, draft, file).await,
             Self::Deck => deck::submit(user, draft, file).await,
+            Self::DeckPrice => deck_price::submit(user, draft).await,
+            Self::UserImport => user_import::submit(user, draft, file).await,
             Self::User => access::submit_user(user, draft).await,
             Self::Token => access::create_token(user, draft).await,
             Self::TokenRenewal => access::renew_token(user, draft).await,
@@ -422,6 +437,21 @@ fn unlocated(cause: Problem) -> Problem {
     let mut lines: Vec<_> = lines.collect();
     lines.dedup();
     Problem { detail: lines.join("\n"), next_step: "correct the form".to_owned(), ..cause }
+}
+
+/// Renders how a file was read, and its first rows.
+fn understood(lines: &[String]) -> Html {
+    html! { @if !lines.is_empty() { dl.details.more {
+        dt { "Read as" } dd { @for line in lines { div { (line) } } }
+    } } }
+}
+
+/// Responds with the progress of the file that this node is working on, as JSON.
+pub(crate) async fn progress(user: ConsoleUser) -> Result<axum::body::Bytes, Problem> {
+    match user.identity.may(&api::get_progress::ENDPOINT) {
+        true => user.client.send(api::get_progress()).await,
+        false => Ok("{}".into()),
+    }
 }
 
 fn invalid(detail: impl std::fmt::Display) -> Problem {

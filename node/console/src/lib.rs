@@ -6,7 +6,8 @@
 //! | `/live/PAGE` | a page, as server-sent events |
 //! | `/act` | button actions |
 //! | `/plan/FORM`, `/apply/FORM` | the steps of a form |
-//! | `/calls.csv`, `/pcap/ID`, `/audio/ID` | downloads |
+//! | `/progress` | how far an upload is |
+//! | `/calls.csv`, `/billing.csv`, `/statement.csv`, `/deck/NAME`, `/pcap/ID`, `/audio/ID` | downloads |
 //!
 //! The crate depends only on `node/api`. `node/admin` wraps its routes with the origin policy, adds
 //! those for sign-in, and gives each request a [`holdline_api::console::ConsoleHost`].
@@ -51,6 +52,10 @@ pub fn router(stop: CancellationToken) -> Router {
         .route("/console/plan/{*form}", post(form::plan))
         .route("/console/apply/{*form}", post(form::apply))
         .route("/console/calls.csv", post(search::download))
+        .route("/console/billing.csv", post(page::billing::totals_csv))
+        .route("/console/statement.csv", post(page::billing::statement_csv))
+        .route("/console/deck/{name}", post(page::deck::csv))
+        .route("/console/progress", post(form::progress))
         .route("/console/pcap/{id}", post(page::call::pcap))
         .route("/console/audio/{id}", post(page::recordings::audio))
         .with_state(console)

@@ -3,12 +3,14 @@
 mod alarms;
 mod audit;
 mod bans;
+pub(crate) mod billing;
 pub(crate) mod call;
 mod calls;
 mod chart;
 mod cluster;
 mod config;
 mod customer;
+pub(crate) mod deck;
 mod decks;
 mod declared;
 mod fraud;
@@ -74,6 +76,7 @@ pub(crate) struct PageQuery {
     actor: String,
     by: String,
     since: String,
+    month: String,
     trunk: String,
     user: String,
     tenant: String,
@@ -138,6 +141,7 @@ pub(crate) const SECTIONS: &[NavSection] = &[
     section("Monitor", "stats", "Statistics", 's', || api::show_stats::ENDPOINT),
     section("Monitor", "alarms", "Alarms", 'a', || api::list_alarms::ENDPOINT),
     section("Service", "tenants", "Customers", 'e', || api::list_tenants::ENDPOINT),
+    section("Service", "billing", "Billing", 'h', || api::summarize_cdrs::ENDPOINT),
     section("Service", "alerts", "Customer alerts", 'v', || api::list_alerts::ENDPOINT),
     section("Service", "numbers", "Numbers", 'd', || api::list_numbers::ENDPOINT),
     section("Service", "users", "Users", 'i', || api::list_users::ENDPOINT),
@@ -192,8 +196,8 @@ const RESOURCE_PAGES: [(&str, Resource, &str); 3] = [
 ];
 
 /// The pages whose reads are audited, because they show personal data.
-const AUDITED: [&str; 8] =
-    ["calls", "limits", "numbers", "users", "audit", "barrings", "fraud", "bans"];
+const AUDITED: [&str; 9] =
+    ["billing", "calls", "limits", "numbers", "users", "audit", "barrings", "fraud", "bans"];
 
 /// Returns the declared lists that have no entry in [`SECTIONS`].
 fn declared_lists() -> impl Iterator<Item = DeclaredList> {
@@ -219,6 +223,7 @@ impl PageRequest {
         Duration::from_secs(match self.path.split_once('/').unwrap_or((&self.path, "")) {
             ("calls", "") if self.search == CallSearch::default() => 2,
             ("calls", "") => 10,
+            ("billing", "") => 60,
             ("home" | "overview" | "nodes" | "alarms" | "trunks" | "limits", "") | ("calls", _) => {
                 1
             }
@@ -322,6 +327,8 @@ impl PageRequest {
             ("bans", "") => bans::page(user, &self.query).boxed(),
             ("routes", "") => routes::page(user, &self.query).boxed(),
             ("decks", "") => decks::page(user, &self.query).boxed(),
+            ("decks", "show") => deck::page(user, &self.query).boxed(),
+            ("billing", "") => billing::page(user, &self.query).boxed(),
             ("users", "") => users::page(user, &self.query).boxed(),
             ("sinks", "") => sinks::page(user).boxed(),
             ("tokens", "") => tokens::page(user, &self.query).boxed(),

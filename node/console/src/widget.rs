@@ -87,6 +87,11 @@ pub(crate) fn money(value: Money, currency: Option<Currency>) -> Html {
     html! { span title=(Cell::Money(value, currency).to_string()) { (amount(value, currency)) } }
 }
 
+/// Renders a button that saves the response to a path under `/console` as `file`.
+pub(crate) fn download(label: &str, path: &str, file: &str) -> Html {
+    html! { button type="button" data-click="download" data-path=(path) data-file=(file) aria-label={ (label) ": " (file) } { (label) } }
+}
+
 /// Renders a number of calls with its limit, if there is one.
 pub(crate) fn usage(calls: u32, channels: Option<u32>) -> Html {
     html! { (grouped(calls.into())) @if let Some(limit) = channels { span.muted { " of " (grouped(limit.into())) } } }

@@ -26,6 +26,8 @@ pub struct CallCriteria {
 #[derive(Clone, Debug, Default)]
 pub struct SearchedCall<'a> {
     pub numbers: [&'a str; 2],
+    /// The called number as it was dialed, if number rules have changed it.
+    pub dialed: Option<DialedAs<'a>>,
     /// See [`crate::RouteDecision::hides_caller`].
     pub hides_caller: bool,
     pub trunk_in: Option<&'a Name>,
@@ -34,7 +36,25 @@ pub struct SearchedCall<'a> {
     pub addresses: [Option<IpAddr>; 2],
 }
 
+/// A number as it was dialed, and whether the call's tenant may know it.
+pub type DialedAs<'a> = (&'a str, bool);
+
+impl crate::RouteDecision {
+    /// Returns the called number as it was dialed, if number rules have changed it.
+    #[must_use]
+    pub fn dialed(&self) -> Option<DialedAs<'_>> {
+        let number = crate::record::user_of(self.received_to.as_deref()?);
+        Some((number, !self.has_foreign_caller && !self.is_redirected))
+    }
+}
+
 impl CallCriteria {
+    /// Returns whether a pattern matches a number as it was dialed, which may be matched.
+    #[must_use]
+    pub fn is_dialed(&self, pattern: &NumberPattern, dialed: Option<DialedAs<'_>>) -> bool {
+        dialed.is_some_and(|(number, is_known)| (is_known || !self.is_for_tenant) && pattern.matches(number))
+    }
+
     /// Returns whether every call matches.
     #[must_use]
     pub const fn is_empty(&self) -> bool {
@@ -65,13 +85,13 @@ impl CallCriteria {
         if self.is_empty() {
             return true;
         }
-        let SearchedCall { numbers, hides_caller, trunk_in, trunks_out, status, addresses } =
+        let SearchedCall { numbers, dialed, hides_caller, trunk_in, trunks_out, status, addresses } =
             call.into();
         let numbers = &numbers[usize::from(hides_caller && self.is_for_tenant)..];
         let uses = |trunk| trunk_in == Some(trunk) || trunks_out.contains(&trunk);
         self.number
             .as_ref()
-            .is_none_or(|number| numbers.iter().any(|candidate| number.matches(candidate)))
+            .is_none_or(|number| numbers.iter().any(|candidate| number.matches(candidate)) || self.is_dialed(number, dialed))
             && self.trunk.as_ref().is_none_or(uses)
             && self.status.is_none_or(|wanted| status.is_some_and(|status| wanted.matches(status)))
             && self
@@ -85,6 +105,7 @@ impl<'a> From<&'a Cdr> for SearchedCall<'a> {
         let addresses = [cdr.details.caller_address, cdr.details.callee_address];
         Self {
             numbers: [cdr.caller(), cdr.callee()],
+            dialed: cdr.decision.as_ref().and_then(crate::RouteDecision::dialed),
             hides_caller: cdr.hides_caller(),
             trunk_in: Some(&cdr.trunk_in),
             trunks_out: cdr
@@ -105,6 +126,7 @@ impl<'a> From<&'a CallRecord> for SearchedCall<'a> {
         let target = call.targets.get(usize::from(call.attempt));
         Self {
             numbers: [admission.from.as_str(), admission.to.as_str()].map(crate::record::user_of),
+            dialed: call.terms().and_then(|terms| terms.decision.dialed()),
             hides_caller: call.terms().is_some_and(|terms| terms.decision.hides_caller),
             trunk_in: Some(&admission.trunk),
             trunks_out: target

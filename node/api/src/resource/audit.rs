@@ -112,13 +112,14 @@ impl AuditEntryView {
     }
 
     /// Returns the entries that a list shows. A change is logged twice, as an intent and then with
-    /// its result, so an intent is omitted if its result is among the entries.
+    /// its result, so an intent is omitted if its result is among the entries. So is a tenant's copy
+    /// of an operator's change.
     #[must_use]
     pub fn without_completed_intents(entries: &[Self]) -> Vec<&Self> {
         let results = entries.iter().filter(|entry| entry.status.is_some());
-        let completed: BTreeSet<_> = results.map(|entry| &entry.request).collect();
-        let is_shown =
-            |entry: &&Self| entry.status.is_some() || !completed.contains(&entry.request);
+        let originals = results.filter(|entry| !entry.is_copy());
+        let completed: BTreeSet<_> = originals.map(|entry| &entry.request).collect();
+        let is_shown = |entry: &&Self| (entry.status.is_some() && !entry.is_copy()) || !completed.contains(&entry.request);
         entries.iter().filter(is_shown).collect()
     }
 
@@ -126,9 +127,13 @@ impl AuditEntryView {
         Cell::Number(self.seq.to_string())
     }
 
+    /// Returns whether this is a tenant's copy of an operator's change, which does not name the operator.
+    const fn is_copy(&self) -> bool {
+        self.tenant.is_some() && self.actor.is_none()
+    }
+
     fn qualified_actor(&self) -> String {
-        // A tenant's copy of an operator's change does not name the operator.
-        let unnamed = if self.tenant.is_some() && self.status == Some(200) {
+        let unnamed = if self.is_copy() {
             "(operator)"
         } else {
             "(unauthenticated)"

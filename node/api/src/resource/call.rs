@@ -428,11 +428,13 @@ impl CallView {
         format!("{}{after}{}", self.status, price.unwrap_or_default())
     }
 
-    /// Returns the outcome with the direction, such as `in-progress, inbound, on hold`.
+    /// Returns the outcome with what is special, such as `in-progress, placed by the API, on hold`.
     #[must_use]
     pub fn summary(&self) -> String {
         let hold = if self.held { ", on hold" } else { "" };
-        format!("{}, {}{hold}", self.outcome(), self.direction)
+        // Every call that arrives as an INVITE is `inbound`, even one that a customer makes.
+        let origin = if self.direction == CallDirection::OutboundApi { ", placed by the API" } else { "" };
+        format!("{}{origin}{hold}", self.outcome())
     }
 
     /// Adds what the CDRs of an ended call show: its status, and the price that `payer` pays.

@@ -232,10 +232,10 @@ fn table(name: &str, keys: &[(&str, &str)]) -> toml::Table {
 }
 
 pub(super) fn import_layout() -> Layout {
-    let hint = "CSV with columns such as `name,description,profile,trunk.name,trunk.address`, or \
+    let hint = "CSV or XLSX with columns such as `name,description,profile,trunk.name,trunk.address`, or \
                 TOML. If a line has an error, nothing is changed.";
     let fields = vec![
-        Field::new("file", "File").input(Input::File(".csv,.toml,.txt")).required().hint(hint),
+        Field::new("file", "File").input(Input::File(".csv,.tsv,.txt,.xlsx,.toml")).required().hint(hint),
         Field::new("replace", "Replace customers that exist").input(Input::Check),
     ];
     Layout { title: "Import customers".to_owned(), fields, ..Layout::default() }
@@ -254,6 +254,6 @@ pub(super) async fn import(
 }
 
 fn imported(changed: TenantsChangedView) -> Outcome {
-    let TenantsChangedView { changes, effects, warnings, .. } = changed;
-    Outcome { changes, effects, warnings, ..Outcome::default() }
+    let TenantsChangedView { changes, effects, warnings, understood, .. } = changed;
+    Outcome { changes, effects, warnings, details: super::understood(&understood), ..Outcome::default() }
 }

@@ -2,13 +2,13 @@
 
 use axum::body::Body;
 use holdline_api as api;
-use holdline_api::{DeckChangedView, DeckFileView, DeckQuery, Name, Problem};
+use holdline_api::{DeckChangedView, DeckFileView, DeckQuery, Grid, Name, PriceChangesView, Problem};
 use maud::{Html, html};
 
 use super::field::{Field, Input};
 use super::{Draft, Layout, Outcome, Section};
 use crate::client::ConsoleUser;
-use crate::text::{dash, grouped, quoted, with_options};
+use crate::text::{dash, grouped, quoted, sentence, with_options};
 
 pub(super) async fn layout(user: &ConsoleUser, name: &str) -> Result<Layout, Problem> {
     let known = if name.is_empty() { None } else { Some(user.read(api::get_deck(name)).await?) };
@@ -17,7 +17,7 @@ pub(super) async fn layout(user: &ConsoleUser, name: &str) -> Result<Layout, Pro
     let hint = "The carrier's CSV or XLSX file as it is, or your own price list.";
     let mut fields = vec![
         Field::subject("Name", name),
-        Field::new("file", "File").input(Input::File(".csv,.tsv,.txt,.xlsx")).required().hint(hint),
+        Field::new("file", "File").input(Input::File(super::TABLE_FILES)).required().hint(hint),
     ];
     let modes = [("", "the whole deck"), ("true", "changes to merge")];
     let hint =
@@ -44,6 +44,10 @@ pub(super) async fn layout(user: &ConsoleUser, name: &str) -> Result<Layout, Pro
             .hint("Of peak hours and effective dates, such as `Europe/Berlin`."),
         Field::new("peak", "Peak hours").hint("Such as `mon-fri 07:00-19:00`."),
         Field::new("sheet", "Sheet").hint("Of a workbook, if the wrong one is detected."),
+        Field::new("ignore", "Ignore a column").hint("Its heading, or several as JSON: `[\"Buy rate\", \"Grace\"]`."),
+        Field::new("increment", "Increment").hint("For the rows that state none, such as `60/1`."),
+        Field::new("scale", "Scale").hint("Converts the prices to whole units, such as `0.01` for cents."),
+        Field::new("decimal", "Prices such as 1,250").choice(&[("", "detect"), ("point", "decimal point"), ("comma", "decimal comma")]),
         Field::new("country_code", "Country code").hint("Is put before every prefix."),
         Field::new("exchange_rate", "Exchange rate")
             .hint("The value of one unit of the deck's currency."),
@@ -71,7 +75,7 @@ pub(super) async fn submit(
     query.extend(SETTINGS.map(|name| (name, draft.text(name))));
     query.retain(|(_, value)| !value.is_empty());
     let request = api::put_deck(name, &DeckQuery::default()).query(&query).query(&options);
-    let DeckChangedView { file, config } = user.client.upload(request, file).await?;
+    let DeckChangedView { file, prices, config } = user.client.upload(request, file).await?;
     let merge = if draft.is_set("merge") { " --merge" } else { "" };
     let flags = [
         "currency",
@@ -80,6 +84,10 @@ pub(super) async fn submit(
         "time_zone",
         "peak",
         "sheet",
+        "ignore",
+        "increment",
+        "scale",
+        "decimal",
         "country_code",
         "exchange_rate",
         "comment",
@@ -89,9 +97,24 @@ pub(super) async fn submit(
     options.extend(flags.iter().map(|(flag, value)| (flag.as_str(), *value)));
     let command = with_options(&format!("deck apply {} FILE{merge}", quoted(name)), &options);
     let mut outcome = Outcome::of_config(config, command);
-    outcome.details = html! { (interpretation(&file)) (outcome.details) };
+    outcome.details = html! {
+        (interpretation(&file))
+        @if let Some(prices) = prices.filter(|prices| prices.count > 0) { (price_changes(user, &prices)) }
+        (outcome.details)
+    };
     outcome.warnings.extend(file.warnings);
     Ok(outcome)
+}
+
+fn price_changes(user: &ConsoleUser, prices: &PriceChangesView) -> Html {
+    let grid = Grid::new(&prices.items).without_empty(&["Destination", "Calls", "Difference"]);
+    html! { div #prices {
+        @if let Some(summary) = prices.summary() { p.more { (sentence(&summary)) } }
+        details open[prices.count <= 50] {
+            summary.more { "Changed prices: " (grouped(prices.count as u64)) }
+            (crate::list::grid(&grid, user.now(), ""))
+        }
+    } }
 }
 
 fn interpretation(file: &DeckFileView) -> Html {
@@ -107,12 +130,13 @@ fn interpretation(file: &DeckFileView) -> Html {
         @if let Some(at) = &file.effective_at { dt { "Takes effect" } dd { (at.to_string()) } }
         dt { "Columns" }
         dd { @for (field, headings) in &file.columns { div { code { (field) } " from “" (headings.join("”, “")) "”" } } }
+        dt { "First rows" } dd { @for line in &file.preview { div { (line) } } }
         @if !file.guesses.is_empty() { dt { "Detected" } dd { @for guess in &file.guesses { div { (guess) } } } }
     } }
 }
 
 /// The fields that are query parameters of the same name.
-const SETTINGS: [&str; 10] = [
+const SETTINGS: [&str; 14] = [
     "merge",
     "currency",
     "columns",
@@ -121,6 +145,10 @@ const SETTINGS: [&str; 10] = [
     "time_zone",
     "peak",
     "sheet",
+    "ignore",
+    "increment",
+    "scale",
+    "decimal",
     "country_code",
     "exchange_rate",
 ];

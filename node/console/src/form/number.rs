@@ -93,8 +93,8 @@ pub(super) fn command(number: &str, targets: &[String], tenant: &str) -> String 
 }
 
 pub(super) fn import_layout() -> Layout {
-    let hint = "CSV with the columns `number,tenant,target`. Numbers that it does not list stay as they are.";
-    let file = Field::new("file", "File").input(Input::File(".csv,.tsv,.txt")).required();
+    let hint = "CSV or XLSX with the columns `number,tenant,target`. Numbers that it does not list stay as they are.";
+    let file = Field::new("file", "File").input(Input::File(super::TABLE_FILES)).required();
     Layout { title: "Import numbers".into(), fields: vec![file.hint(hint)], ..Layout::default() }
 }
 
@@ -114,5 +114,5 @@ fn query(draft: &Draft) -> NumberChangeQuery {
 pub(super) fn outcome(changed: NumbersChangedView, command: String) -> Outcome {
     let has_effect = [changed.added, changed.changed, changed.removed] != [0; 3];
     let changes = has_effect.then(|| changed.summary()).into_iter().collect();
-    Outcome { changes, effects: changed.effects, command, ..Outcome::default() }
+    Outcome { changes, details: super::understood(&changed.understood), effects: changed.effects, command, ..Outcome::default() }
 }

@@ -38,6 +38,7 @@ pub(super) async fn page(user: &ConsoleUser, query: &PageQuery) -> Html {
     let status = user.part(api::get_fraud_status()).await;
     let buttons = html! {
         (Form::User.button(user, "Add a user", ""))
+        (Form::UserImport.button(user, "Import a file", ""))
         (Form::Resource(Resource::Domain).button_for(user, "Add a domain", "", tenant))
     };
     html! {

@@ -104,7 +104,10 @@ impl CdrQuery {
             && self.caller.as_ref().is_none_or(|caller| {
                 caller.matches(cdr.caller()) && !(self.criteria.is_for_tenant && cdr.hides_caller())
             })
-            && self.callee.as_ref().is_none_or(|callee| callee.matches(cdr.callee()))
+            && self.callee.as_ref().is_none_or(|callee| {
+                let dialed = cdr.decision.as_ref().and_then(|decision| decision.dialed());
+                callee.matches(cdr.callee()) || self.criteria.is_dialed(callee, dialed)
+            })
             && self.criteria.matches(cdr)
             && self.call_id.as_ref().is_none_or(|id| {
                 let caller = cdr.caller_call_id.as_str();

@@ -105,14 +105,20 @@ impl TermHasher {
         }
         add(self.call_id(&cdr.caller_call_id), &[]);
         add(self.call_id(&cdr.callee_call_id), &[]);
-        for (number, whole, prefix) in [
-            (cdr.caller(), TermKind::Caller, TermKind::CallerPrefix),
-            (cdr.callee(), TermKind::Callee, TermKind::CalleePrefix),
+        let dialed = cdr.decision.as_ref().and_then(|decision| decision.dialed());
+        let dialed = dialed.map(|(number, _)| number).filter(|number| *number != cdr.callee());
+        for (number, other, whole, prefix) in [
+            (Some(cdr.caller()), None, TermKind::Caller, TermKind::CallerPrefix),
+            (Some(cdr.callee()), dialed, TermKind::Callee, TermKind::CalleePrefix),
+            (dialed, Some(cdr.callee()), TermKind::Callee, TermKind::CalleePrefix),
         ] {
-            let number = number.as_bytes();
+            let Some(number) = number.map(str::as_bytes) else { continue };
             add(self.term(whole as u8, number), &[]);
             for ((length, kind), next) in prefixes(prefix).zip(after()) {
                 let Some(leading) = number.get(..length) else { break };
+                // Two numbers with the same prefix share its entry, which then has no hints.
+                let is_shared = other.is_some_and(|other| other.as_bytes().starts_with(leading));
+                let next = if is_shared { length } else { next };
                 let mut hints = [0; HINTS];
                 let mut known = 0;
                 for (hint, longer) in hints.iter_mut().zip(length + 1..next) {
