@@ -30,7 +30,7 @@ pub(crate) struct Args {
     /// Systems to compare in `load` and `latency`
     #[arg(long, value_delimiter = ',', default_values = ["holdline3", "kamailio1"])]
     pub(crate) systems: Vec<SystemKind>,
-    /// Interleaved repetitions [default: billing 5; transports, traces, events, media, workers, scale, customers and store 3; sizing and audio 2; load, latency, pops, active, conferences and join 1]
+    /// Interleaved repetitions [default: billing 5; transports, traces, events, media, workers, scale, files, customers and store 3; sizing and audio 2; load, latency, pops, active, conferences and join 1]
     #[arg(long, value_parser = value_parser!(u32).range(1..=100))]
     pub(crate) runs: Option<u32>,
     /// Measured seconds of each run [default: 5 to 15, depending on the scenario; soak 3600]
@@ -111,6 +111,8 @@ pub(crate) enum Scenario {
     Transports,
     /// The cost of exporting CDRs under load
     Export,
+    /// The time of large imports and exports, through the CLI
+    Files,
     /// The cost of call tracing
     Traces,
     /// The cost of rating and spend limits

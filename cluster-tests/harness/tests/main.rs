@@ -54,6 +54,7 @@ mod ownership;
 mod peering;
 mod pops;
 mod power;
+mod prices;
 mod protection;
 mod rating;
 mod reads;

@@ -37,7 +37,7 @@ async fn import(cluster: &Cluster, users: &[String], domain: &str) {
     let file = cluster.dir().join("users.csv");
     std::fs::write(&file, lines.collect::<String>()).unwrap();
     let output = holdline(cluster, &["user", "import", file.to_str().unwrap()]);
-    assert_eq!(stdout(&output), format!("{} users imported\n", users.len()));
+    assert!(stdout(&output).ends_with(&format!("\n{} users imported\n", users.len())));
     wait_users(cluster, users.len()).await;
 }
 
@@ -316,4 +316,24 @@ async fn an_erased_number_is_gone_from_every_node_including_one_that_was_down() 
         }
     }
     assert_eq!(found(cluster, &users[0]), [0, 0, 0]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn imported_users_register_with_their_old_passwords_and_hashes() {
+    let cluster = Cluster::start(&ClusterOptions { nodes: 1, ..options() }).await.unwrap();
+    let domain = cluster.sip(1).ip().to_string();
+    let hash = holdline_sip::digest::ha1("carl", &domain, "only-a-hash").md5;
+    let hash: String = hash.iter().flat_map(|byte| format!("{byte:02x}").into_bytes()).map(char::from).collect();
+    let file = format!(
+        "id,username,domain,password,ha1,ha1b\n1,anna,{domain},\"a\"\"b,c\",,\n2,bert,{domain},0815,,\n3,carl,{domain},,{hash},\n"
+    );
+    crate::configuration::write(&cluster, "subscriber.csv", &file);
+    let imported = crate::configuration::cli(&cluster, "user import subscriber.csv");
+    assert!(imported.contains("2 with a weak password, 1 with only a hash"), "{imported}");
+    let at = cluster.site().phones();
+    for (user, password, status) in [("anna", "a\"b,c", 200), ("bert", "0815", 200), ("carl", "only-a-hash", 200), ("carl", "", 401)] {
+        let mut phone = Phone::new(at, user, &domain, password, at).await.unwrap();
+        assert_eq!(phone.register(cluster.sip(1), 600).await.unwrap().status, status, "{user}");
+    }
+    cluster.pass().unwrap();
 }

@@ -35,6 +35,7 @@ async fn put(control: Arc<Control>, cents: usize) -> anyhow::Result<()> {
         file: file.into_bytes(),
         layout: Default::default(),
         before: Arc::default(),
+        stored_as: None,
         is_merge: false,
         now: Millis(0),
     };

@@ -40,6 +40,7 @@ pub mod recordings;
 pub mod relay;
 pub mod rng;
 mod rows;
+mod user_imports;
 pub mod run;
 pub mod sites;
 pub mod trace;

@@ -345,6 +345,7 @@ impl Run {
             }
             if self.world.layout.sites == 1 {
                 crate::decks::apply(&self.world.hosts, now);
+                crate::user_imports::start(&self.world.hosts, now);
                 self.administrator.work(now, &self.world.hosts);
                 self.sign_ups.work(now, &self.world.hosts);
                 self.api_client.work(now, &self.world.hosts);

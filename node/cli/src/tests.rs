@@ -8,6 +8,7 @@ mod consumers;
 mod deck;
 mod docs;
 mod escaping;
+mod files;
 mod grammar;
 mod import;
 mod reference;

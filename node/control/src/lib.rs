@@ -78,6 +78,7 @@ pub mod reencrypt;
 mod round_trips;
 pub mod scrub;
 pub mod staging;
+pub mod user_imports;
 mod start;
 mod status;
 mod suspended_calls;

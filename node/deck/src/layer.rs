@@ -110,7 +110,11 @@ impl RateTable {
     pub fn with_special_prices(base: Arc<Self>, prices: &[(DialPrefix, crate::SpecialPrice)]) -> Self {
         let mut top = Self { scopes: Default::default(), ..base.without_rates() };
         let mut appender = Appender::default();
-        for (prefix, price) in prices {
+        let is_open = |prefix: DialPrefix| {
+            let rate = base.lookup(prefix, base.last_start());
+            rate.is_none_or(|rate| rate.tariff.status != crate::RateStatus::Blocked)
+        };
+        for (prefix, price) in prices.iter().filter(|(prefix, _)| is_open(*prefix)) {
             let usual = base.latest_rate(*prefix);
             let name = usual.map(|rate| rate.destination()).unwrap_or_default();
             let row = appender.row(&mut top, price.tariff(usual.map(|rate| rate.tariff)), name);

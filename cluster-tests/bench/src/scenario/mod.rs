@@ -10,6 +10,7 @@ mod billing;
 mod customers;
 mod events;
 mod export;
+mod files;
 mod gaps;
 mod history;
 mod join;
@@ -37,6 +38,7 @@ impl Scenario {
             Self::Latency => load::latency(args, recorder).await,
             Self::Transports => transports::run(args, recorder).await,
             Self::Export => export::run(args, recorder).await,
+            Self::Files => files::run(args, recorder).await,
             Self::Traces => traces::run(args, recorder).await,
             Self::Billing => billing::run(args, recorder).await,
             Self::Events => events::run(args, recorder).await,

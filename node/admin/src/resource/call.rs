@@ -261,7 +261,7 @@ impl CallScan {
         let meets_criteria = || match foreign {
             Some(program) => self
                 .criteria
-                .matches(SearchedCall { numbers: [&program.from, &program.to], ..call.into() }),
+                .matches(SearchedCall { numbers: [&program.from, &program.to], dialed: None, ..call.into() }),
             None => self.criteria.matches(call),
         };
         is_in_state

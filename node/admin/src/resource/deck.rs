@@ -16,7 +16,7 @@ use holdline_api::{
 use holdline_config::{ConfigEdit, ConfigSection, NewConfig, ResourceChange};
 use holdline_control::{ActiveDeck, Configuration, Control, DeckUpload, Decks, ImportedRates};
 use holdline_deck::{
-    DeckLayout, DialPrefix, Headings, ImportError, Jurisdiction, MAX_FILE_BYTES, Markup, RateChanges, RateTable, SpecialPrice,
+    DeckLayout, DialPrefix, Headings, ImportError, Jurisdiction, MAX_FILE_BYTES, Markup, RateChanges, RateStatus, RateTable, SpecialPrice,
 };
 use holdline_model::Name;
 use holdline_model::deck::{KEPT_RATES, RatesId, StoredRates};
@@ -136,8 +136,14 @@ impl DeckApi<Context> for RateDecks {
         let request = ChangeRequest::new(&self.configuration, context, query);
         let _turn = self.imports.turn().await;
         let active = self.decks.active().await?;
-        let ActiveDeck { config, table } = find(active.decks, &name)?;
+        let ActiveDeck { config, table } = find(active.decks.clone(), &name)?;
+        let active_base = config.base.as_ref().and_then(|base| find(active.decks, base).ok()).map(|deck| deck.table);
         if config.base.is_some() {
+            let usual = active_base.and_then(|base| base.lookup(prefix, active.now).map(|rate| rate.tariff.status));
+            if usual == Some(RateStatus::Blocked) && price.is_some_and(|price| price.per_minute.is_some()) {
+                let detail = format!("the base of deck \"{name}\" blocks +{prefix}, and a special price cannot open it");
+                return Err(BadRequest::problem(detail, "set the price in the base"));
+            }
             let own = config.markups.last().map_or(&[][..], |markup| &markup.prices);
             let others = own.iter().copied().filter(|(other, _)| *other != prefix);
             let keys = BTreeMap::from([("prices".to_owned(), special_prices(others.chain(price.map(|price| (prefix, price)))))]);

@@ -4,17 +4,15 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 use axum::body::Body;
-use holdline_api::kind::{ChangeRejected, InvalidFile, OutcomeUnknown};
+use holdline_api::kind::{ChangeRejected, InvalidFile};
 use holdline_api::{MAX_USER_FILE_BYTES, MIN_PASSWORD, Problem, UserImportApi, UserImportQuery, UsersImportedView};
-use holdline_control::{ClusterApiError, Control, Tenants};
-use holdline_control::staging::{DiscardOnDrop, commit_idempotent, stage_chunk};
+use holdline_control::{ClusterApiError, Control, Tenants, user_imports};
 use holdline_model::limits::MAX_USERS;
 use holdline_model::tenant::DEFAULT_TENANT;
-use holdline_model::user_import::{ImportedUser, MAX_CHUNK_USERS, UserChunk, UserImportCommand};
-use holdline_model::{Command, Format, Millis, Name, UserCount, UserRecord, counted};
+use holdline_model::user_import::{ImportedUser, MAX_CHUNK_USERS, UserChunk};
+use holdline_model::{Format, Millis, Name, UserCount, UserRecord, counted};
 use holdline_replica::{Replica, ReplicaError};
 use holdline_sip::digest::Algorithm;
 use holdline_storage::{StateError, StateReader};
@@ -93,7 +91,9 @@ impl UserImportApi<Context> for UserImports {
         if !view.effects.is_empty() && !query.yes {
             return Err(ClusterApiError::ConfirmationRequired { effects: view.effects, version: None }.into());
         }
-        self.commit(&users).await?;
+        let change = getrandom::u64().map_err(|_| ReplicaError::Overloaded)?;
+        let parts = users.chunks(MAX_CHUNK_USERS).map(|part| UserChunk(part.to_vec())).collect();
+        user_imports::commit(replica, change, parts).await?;
         caller.audit([view.summary()].into_iter().chain(view.effects.clone()));
         Ok(view)
     }
@@ -102,35 +102,6 @@ impl UserImportApi<Context> for UserImports {
 impl UserImports {
     pub(super) fn new(control: &Control, imports: FileImports) -> Self {
         Self { replica: control.replica.clone(), tenants: KnownTenants::new(control), rows: Arc::clone(&control.tenants), imports }
-    }
-
-    async fn commit(&self, users: &[ImportedUser]) -> Result<(), Problem> {
-        let replica = &self.replica;
-        let change = getrandom::u64().map_err(|_| ReplicaError::Overloaded)?;
-        let command = |step| Command::UserImport(Box::new(step));
-        let _discard = DiscardOnDrop::new(replica, command(UserImportCommand::Discard { change }));
-        let parts = users.chunks(MAX_CHUNK_USERS);
-        let chunks = u32::try_from(parts.len()).unwrap_or(u32::MAX);
-        let mut pause = Duration::ZERO;
-        for (index, part) in (0..).zip(parts) {
-            replica.progress.set("replicating", index as usize, chunks as usize);
-            tokio::time::sleep(pause).await;
-            let stage = UserImportCommand::Stage { change, index, chunks, chunk: UserChunk(part.to_vec()), at: replica.clock.now() };
-            pause = stage_chunk(replica, &command(stage)).await?;
-        }
-        for index in 0..chunks {
-            replica.progress.set("activating", index as usize, chunks as usize);
-            let step = UserImportCommand::Move { change, index, at: replica.clock.now() };
-            // Waiting for apply leaves it to calls between two chunks.
-            commit_idempotent(replica, &command(step)).await.map_err(|error| match index {
-                0 => error.into(),
-                _ => OutcomeUnknown::problem(
-                    format!("the import is committed, but is not complete yet: {error}"),
-                    "the cluster completes it when it has a leader; repeat the import to be sure",
-                ),
-            })?;
-        }
-        Ok(())
     }
 }
 

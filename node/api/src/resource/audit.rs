@@ -129,7 +129,7 @@ impl AuditEntryView {
 
     /// Returns whether this is a tenant's copy of an operator's change, which does not name the operator.
     const fn is_copy(&self) -> bool {
-        self.tenant.is_some() && self.actor.is_none()
+        self.tenant.is_some() && self.actor.is_none() && matches!(self.status, Some(..400))
     }
 
     fn qualified_actor(&self) -> String {

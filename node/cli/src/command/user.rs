@@ -189,7 +189,11 @@ fn import(target: &ClusterTarget, file: &Path, query: UserImportQuery, output: &
     for warning in &view.warnings {
         output.error(&format!("warning: {warning}"));
     }
-    print_import(&view.understood, &view.summary(), query.dry_run.then_some(&view.effects), output)
+    print_import(&view.understood, &view.summary(), query.dry_run.then_some(&view.effects), output)?;
+    if !query.dry_run {
+        output.line(&format!("{} imported", api::counted(view.added + view.replaced + view.unchanged, "user")))?;
+    }
+    Ok(())
 }
 
 /// Maximum number of bytes read from a password file.

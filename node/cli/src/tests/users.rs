@@ -1,51 +1,59 @@
 //! Tests of `holdline user import`.
 
+use super::files::import;
 use super::*;
 
-/// Imports users with one password. Returns the result and the standard error.
-fn import(cluster: &TestCluster, text: &str, options: &[&str]) -> (Ran, String) {
-    let mut file = tempfile::NamedTempFile::new().unwrap();
-    file.write_all(text.replace('*', "correct horse").as_bytes()).unwrap();
-    let command = ["user", "import", file.path().to_str().unwrap(), "--url", &cluster.url];
-    let err = Buffer::default();
-    let console = Console::plain(Box::new(Buffer::default()), Box::new(err.clone()));
-    (run_with(&[&command, options].concat(), |_| console), err.text())
+fn users(cluster: &TestCluster, text: &str, options: &[&str]) -> Ran {
+    import(cluster, "user", text.replace('*', "correct horse").as_bytes(), options)
 }
 
 #[test]
-fn an_import_that_stops_names_the_line_and_counts_the_saved_users() {
+fn a_bad_line_is_named_and_no_user_is_saved() {
     let cluster = TestCluster::of(1);
-    let text = "# users\nb@example.com,*\nc@exmple.com,*\nd@example.com,*\n";
-    let (ran, notes) = import(&cluster, text, &[]);
-    has(&ran.error().1, &["domain \"exmple.com\" is not in the configuration"]);
-    has(&notes, &["line 3 (c@exmple.com)", "2 of 3 users"]);
-}
-
-#[test]
-fn an_import_saves_batches_of_users_and_starts_none_after_a_failure() {
-    let cluster = TestCluster::of(1);
-    let domain = |line| if line == 14 { "exmple.com" } else { "example.com" };
-    let lines: Vec<_> = (1..=30).map(|line| format!("u{line}@{},*", domain(line))).collect();
-    let (_, notes) = import(&cluster, &lines.join("\n"), &[]);
-    has(&notes, &["line 14 (u14@exmple.com)", "23 of 30 users"]);
-    let listed = shown(&cluster, &["user", "list"]);
-    assert!(listed.contains("u13@") && !listed.contains("u25@"), "{listed}");
-}
-
-#[test]
-fn a_user_on_two_lines_is_rejected_before_any_is_saved() {
-    let cluster = TestCluster::of(1);
-    let (ran, _) = import(&cluster, "b@example.com,*\nb@example.com,*,acme\n", &["--replace"]);
-    has(&ran.error().1, &["line 2: b@example.com is already on line 1"]);
+    for (line, cause) in [
+        ("c@exmple.com,*", "line 3: domain \"exmple.com\" is not in the configuration"),
+        ("c@example.com,*,acne", "line 3: its tenant does not exist"),
+        ("b@example.com,*,acme", "line 3: b@example.com is already on line 2"),
+        ("c@example.com,", "line 3, column \"2\": c@example.com has no password"),
+        ("c@example.com,top,secret,acme", "line 3: expected user@domain,password,tenant"),
+        ("c@example.com,1.23457E+11", "a spreadsheet has turned"),
+        ("alice@example.com,*", "pass --replace"),
+    ] {
+        let (_, error) = users(&cluster, &format!("# users\nb@example.com,*\n{line}\n"), &[]).error();
+        has(&error, &[cause]);
+        assert!(!error.contains("horse") && !error.contains("secret"), "{error}");
+    }
     assert!(!shown(&cluster, &["user", "list"]).contains("b@example.com"));
+}
+
+#[test]
+fn many_users_are_imported_at_once_and_the_weak_ones_are_counted() {
+    let cluster = TestCluster::of(1);
+    let text: String = (0..1_200).map(|n| format!("u{n}@example.com,{}\n", if n < 7 { "1234" } else { "*" })).collect();
+    has(&users(&cluster, &text, &["--dry-run"]).out, &["line 1: u0@example.com of tenant default, with a password of 4", "1200 added", "7 with a weak"]);
+    assert!(!shown(&cluster, &["user", "list"]).contains("u0@"));
+    has(&users(&cluster, &text, &[]).out, &["1200 users imported"]);
+    has(&shown(&cluster, &["user", "show", "u1199@example.com"]), &["u1199@example.com"]);
+    has(&users(&cluster, &text, &[]).out, &["0 added, 0 replaced, 1200 unchanged"]);
 }
 
 #[test]
 fn the_confirmation_counts_the_users_that_change_their_tenant() {
     let cluster = TestCluster::of(1);
-    // Spreadsheets start the file with a byte order mark.
-    let text = "\u{feff}b@example.com,*,acme\nc@example.com,*,acme\n";
-    import(&cluster, text, &[]).0.assert_success();
-    let (ran, _) = import(&cluster, "b@example.com,*\nc@example.com,*,default\n", &["--replace"]);
-    has(&ran.error().1, &["of 2 existing users, and move 1 to another tenant"]);
+    users(&cluster, "b@example.com,*,acme\nc@example.com,*,acme\n", &[]).assert_success();
+    let ran = users(&cluster, "b@example.com,*!\nc@example.com,*,default\n", &["--replace"]);
+    has(&ran.error().1, &["of 2 existing users, and moves 1 to another tenant"]);
+}
+
+#[test]
+fn a_tenant_imports_only_into_its_own_domains() {
+    let cluster = TestCluster::of(1);
+    let mut token = tempfile::NamedTempFile::new().unwrap();
+    token.write_all(cluster.grant("own", holdline_api::AccessRole::Operator, Some("acme")).as_bytes()).unwrap();
+    let own = ["--token-file", token.path().to_str().unwrap()];
+    shown(&cluster, &["domain", "add", "acme.example", "tenant=acme"]);
+    for line in ["b@example.com,*", "b@example.com,*,acme", "b@acme.example,*,default"] {
+        has(&users(&cluster, line, &own).error().1, &["is not a user of your tenant"]);
+    }
+    users(&cluster, "b@acme.example,*", &own).assert_success();
 }

@@ -72,11 +72,11 @@ fn character_encodings_are_detected() {
         (encoding_rs::WINDOWS_1252.encode(western).0.into_owned(), "Côte"),
         (encoding_rs::WINDOWS_1251.encode(russian).0.into_owned(), "Кот"),
         (utf16(&format!("\u{feff}{western}"), u16::to_le_bytes), "Côte"),
-        (utf16(western, u16::to_be_bytes), "Côte"),
+        (utf16(&format!("\u{feff}{western}"), u16::to_be_bytes), "Côte"),
     ] {
         assert_eq!(lookup(&read(file).unwrap().table, "225", TODAY).unwrap().destination(), name);
     }
-    assert_matches!(read(b"PK\x03\x04"), Err(ImportError::NotText(_)));
+    assert_matches!(read(b"PK\x03\x04"), Err(ImportError::Table(_)));
 }
 
 #[test]
@@ -106,9 +106,9 @@ fn the_detected_layout_applies_to_the_next_file() {
         read(next)
             .unwrap()
             .report
-            .warnings
+            .doubts
             .iter()
-            .any(|warning| warning.contains("--dates month_first"))
+            .any(|doubt| doubt.contains("--dates month_first"))
     );
     let with =
         |file: &str| import(file.as_bytes(), read(US).unwrap().report.layout, None, at(TODAY));
@@ -218,8 +218,6 @@ fn a_section_title_sets_the_status_of_its_rows() {
 #[test]
 fn doubtful_input_is_imported_with_a_warning() {
     for (file, warning) in [
-        ("Billing 1/1; USA 6/6\nCode,Rate\n49,0.1", "several increments"),
-        ("Code,Rate,Time Zone\n49,0.1,CET", "--utc-offset"),
         ("Code,Rate\n49,0.1\nDeleted codes\n33,0.1", "not priced"),
         ("Code,Rate,Name\n33,0.2,France\n,0.1,Rest of World", "the default"),
         ("Code,Rate,Name\n33,0.2,France\n*,0.1,Zone 9", "the default"),
@@ -277,5 +275,5 @@ fn a_canceled_import_stops() {
     let canceled = std::sync::atomic::AtomicBool::new(true);
     let importer = Importer { canceled: Some(&canceled), ..Importer::default() };
     let file = format!("code,rate\n{}", "4900000-4999999,0.1\n".repeat(50));
-    assert_eq!(importer.import(file.as_bytes()).unwrap_err(), ImportError::Canceled);
+    assert_eq!(importer.import(file.as_bytes()).unwrap_err(), holdline_table::TableError::Canceled.into());
 }

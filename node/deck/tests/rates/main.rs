@@ -5,7 +5,9 @@
 
 mod changes;
 mod conventions;
+mod doubts;
 mod fuzz;
+mod layers;
 mod variants;
 mod workbooks;
 
@@ -127,7 +129,7 @@ fn the_old_price_stays_effective_until_an_announced_price_starts() {
     assert_eq!([describe(&new, "+34", TODAY), describe(&new, "+39", TODAY)], ["none", "none"]);
     assert_eq!(
         old.changes(&new, at(TODAY)),
-        RateChanges { added: 1, removed: 1, increased: 1, decreased: 1 }
+        RateChanges { added: 1, removed: 1, increased: 1, decreased: 1, tenfold: 0 }
     );
     assert_eq!(after(&new), new, "importing the same file again changes nothing");
 }

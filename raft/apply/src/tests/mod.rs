@@ -30,6 +30,7 @@ mod session;
 mod slots;
 mod tenants;
 mod trunks;
+mod user_imports;
 
 use bytes::Bytes;
 use holdline_model::{

@@ -47,3 +47,31 @@ for name, part, text in [
 ]:
     with ZipFile(f"hostile-{name}.xlsx", "w", ZIP_DEFLATED, compresslevel=9) as archive:
         archive.writestr(part, text)
+
+
+def save(name, *sheets, edit=lambda sheet: None):
+    book = Workbook()
+    book.remove(book.active)
+    for title, rows in sheets:
+        edit(sheet(book, title, rows))
+    book.save(name)
+
+
+def show_zeros(sheet):
+    for cell in sheet["C"]:
+        cell.number_format = "00"
+
+
+save("city-codes.xlsx", ("Italy", [
+    ["Name", "Country Code", "City Code", "Rate (EUR)"],
+    ["Italy", 39, None, 0.05], ["Rome", 39, 6, 0.006], ["Milan", 39, 2, 0.002],
+]), edit=show_zeros)
+save("merged.xlsx", ("Rates", [
+    ["Name", "Prefix", "Rate (EUR)"], ["France Mobile", 336, 0.03], [None, 337], ["Spain", 34, 0.01],
+]), edit=lambda sheet: [sheet.merge_cells(cells) for cells in ("A2:A3", "C2:C3")])
+save("prices-and-codes.xlsx", ("Prices", [
+    ["Prices in EUR"], ["Destination", "Rate"], ["France", 0.01], ["France Mobile", 0.03],
+]), ("Dial codes", [["Destination", "Code"], ["France", 33], ["FRANCE MOBILE", 336], ["France Mobile", 337]]))
+save("numbers.xlsx", ("Numbers", [
+    ["Our numbers"], ["Target", "Number", "Tenant", "Note"], ["trunk:carrier-a", 4930555100, "default", "desk"],
+]))

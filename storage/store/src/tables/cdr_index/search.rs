@@ -322,7 +322,7 @@ impl TermEntries {
 
 /// Returns true if an entry may match the longer prefix that the query specifies.
 fn passes(hint: Option<TermHint>, value: &[u8]) -> bool {
-    hint.is_none_or(|(position, byte)| value.get(position) == Some(&byte))
+    hint.is_none_or(|(position, byte)| value.is_empty() || value.get(position) == Some(&byte))
 }
 
 /// Returns the ID just before `id`, for use as a cursor. No CDR needs to have that ID.
