@@ -60,7 +60,8 @@ async fn past_calls_are_priced_again_and_each_difference_is_booked_once() {
     // The leader has had time to collect the old versions, and a node that starts needs the first.
     tokio::time::sleep(std::time::Duration::from_secs(10)).await;
     stage.cluster.kill(1).unwrap();
-    stage.cluster.restart(1).await.unwrap();
+    stage.cluster.restart(1).unwrap();
+    stage.cluster.settle().await.unwrap();
     has(&cli(&stage.cluster, "deck lookup +49100001 --deck retail"), &["4910000", "0.1000 EUR"]);
     stage.cluster.pass().unwrap();
 }

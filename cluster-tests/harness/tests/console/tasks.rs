@@ -33,6 +33,8 @@ async fn a_customer_is_set_up_with_forms_and_its_calls_are_found_and_priced() {
     let answered = place_calls(&mut tab, &mut stage).await;
     search(&mut tab, stage.cluster.dir(), &answered).await;
     drill_down(&mut tab, &answered).await;
+    close_the_month(&mut tab, &stage.cluster).await;
+    edit_a_price(&mut tab, &stage.cluster).await;
     run(&stage.cluster, "cdr consumer create invoices");
     tab.click("nav a", "Sinks").await;
     tab.wait_for("#sink-billing", "failing").await;
@@ -118,6 +120,36 @@ async fn upload_decks(tab: &mut Browser, cluster: &Cluster) {
     tab.press(&["Enter"]).await;
     tab.wait_for("#rates", "0.06").await;
     tab.inspect("decks").await;
+}
+
+async fn close_the_month(tab: &mut Browser, cluster: &Cluster) {
+    tab.click("nav a", "Billing").await;
+    tab.wait_for("#by-customer", "caller").await;
+    tab.wait_for("#by-carrier", "callee").await;
+    tab.inspect("billing").await;
+    let month = tab.eval("document.querySelector('[name=month]').value").await;
+    let file = |name: &str| cluster.dir().join(name.replace("MONTH", month.as_str().unwrap()));
+    let totals = tab.download("Download CSV", &file("MONTH-by-tenant.csv")).await;
+    assert!(totals.starts_with("tenant,answered,") && totals.contains(",0.1800,"), "{totals}");
+    let statement = tab.download("Statement", &file("caller-MONTH.csv")).await;
+    assert!(statement.starts_with(api::STATEMENT_HEADER) && statement.contains(",0.0600,EUR"), "{statement}");
+}
+
+async fn edit_a_price(tab: &mut Browser, cluster: &Cluster) {
+    tab.click("nav a", "Rate decks").await;
+    tab.click("#deck-retail a", "retail").await;
+    tab.wait_for("#rates", "0.0400 EUR").await;
+    tab.inspect("deck").await;
+    tab.set("#search", "+33 1 23").await;
+    tab.press(&["Enter"]).await;
+    tab.wait_for("#rates tbody:not(:has(tr + tr))", "33").await;
+    tab.click("#rates a", "Edit").await;
+    fill(tab, &[("price", "0.045 30/6")]).await;
+    plan(tab, "deck set retail 33 0.0450 30/6").await;
+    tab.inspect("deck-price").await;
+    apply(tab, "#rates", "0.0450 EUR per minute, billed 30/6").await;
+    let file = tab.download("Download CSV", &cluster.dir().join("retail.csv")).await;
+    assert_eq!(file, run(cluster, "deck export retail").trim_end().to_owned() + "\n");
 }
 
 async fn set_up_the_tenant(tab: &mut Browser, cluster: &Cluster) {

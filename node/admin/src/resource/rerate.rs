@@ -61,7 +61,7 @@ impl RerateApi<Context> for Rerates {
         let incomplete = missing_since(&self.replica, from).await?;
         if let Some(month) = month.filter(|_| book) {
             if let Some(why) = incomplete {
-                return Err(BadRequest::problem(format!("nothing was booked: {why}"), "book the differences by hand, with holdline tenant topup"));
+                return Err(BadRequest::problem(format!("nothing was booked: {why}"), "book the differences by hand, with holdline tenant top-up"));
             }
             self.book(caller, &month, &mut rows, yes).await?;
         }

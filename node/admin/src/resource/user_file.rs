@@ -53,7 +53,8 @@ struct Columns {
 const USER: &str = "aor sip_user username user_name user sip_address sip_uri uri login benutzer benutzername extension";
 const OTHERS: [&str; 7] = [
     "domain realm sip_domain",
-    "password sip_password secret passwd pass passwort kennwort",
+    // FreePBX has a `password` beside the `secret` with which phones register.
+    "sip_password secret password passwd pass passwort kennwort",
     "tenant customer kunde",
     "ha1 ha1_md5 md5secret md5_cred",
     "ha1b",
@@ -118,6 +119,9 @@ impl Columns {
         let address = domain.map_or_else(|| name.to_owned(), |(_, domain)| format!("{name}@{domain}"));
         if is_scientific(name) {
             return Err((self.user, DAMAGED.to_owned()));
+        }
+        if !address.contains('@') {
+            return Err((self.user, "the user has no domain: write user@domain, or add a column \"domain\"".to_owned()));
         }
         let aor: Aor = address.parse().map_err(|error| (self.user, format!("invalid user: {error}")))?;
         let hashed = |login: &str, password: &str| ha1(login, aor.domain(), password);

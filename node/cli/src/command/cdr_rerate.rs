@@ -55,7 +55,7 @@ pub(super) fn run(target: &ClusterTarget, args: &RerateArgs, output: &mut Consol
         args.format.print(&title, &Grid::new(&view.rows).without_empty(&["Booked"]), output)?;
         output.note(match (args.book, view.rows.is_empty()) {
             (_, true) => "no calls match; check the period and the spelling of the tenant",
-            (true, false) => "the adjustments are listed by: holdline tenant topups NAME",
+            (true, false) => "the adjustments are listed by: holdline tenant top-ups NAME",
             (false, false) => "nothing was changed",
         });
     }
