@@ -87,7 +87,7 @@ impl<'a> Table<'a> {
     /// # Errors
     /// The sheet has too many rows.
     pub fn of(sheet: Sheet<'a>, schema: &Schema<'_>) -> Result<Option<Self>, TableError> {
-        let mut best = None;
+        let mut best: Option<((usize, bool, Reverse<usize>), u8, SheetRow, _)> = None;
         for delimiter in sheet.delimiters() {
             for row in SheetReader::sample(&sheet.text, delimiter).into_iter().take(MAX_PREAMBLE) {
                 let keys: Vec<String> = row.cells().map(key_of).collect();

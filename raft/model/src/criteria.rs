@@ -203,6 +203,7 @@ mod tests {
         let office = Name::from("office");
         let carrier = Name::from("carrier");
         let call = SearchedCall {
+            dialed: None,
             numbers: ["+4930", "+4420"],
             hides_caller: false,
             trunk_in: Some(&office),
