@@ -14,9 +14,17 @@ fn has(text: &str, parts: &[&str]) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn past_calls_are_priced_again_and_each_difference_is_booked_once() {
     let mut stage = Stage::open(&ClusterOptions::default(), 1).await.unwrap();
-    write(&stage.cluster, "sell.csv", "prefix,EUR,increment\n1,0.10,60/60\n4900000-4919999,0.1,1/1\n");
+    write(
+        &stage.cluster,
+        "sell.csv",
+        "prefix,EUR,increment\n1,0.10,60/60\n4900000-4919999,0.1,1/1\n",
+    );
     write(&stage.cluster, "cost.csv", "prefix,EUR,increment\n1,0.04,60/60\n");
-    for line in ["deck apply retail sell.csv", "deck apply callee cost.csv", "tenant set caller sell_deck=retail"] {
+    for line in [
+        "deck apply retail sell.csv",
+        "deck apply callee cost.csv",
+        "tenant set caller sell_deck=retail",
+    ] {
         cli(&stage.cluster, line);
     }
     stage.cluster.settle().await.unwrap();
@@ -25,16 +33,37 @@ async fn past_calls_are_priced_again_and_each_difference_is_booked_once() {
     let cdrs = stage.cdrs_of(&numbers).await.unwrap();
     let cluster = &stage.cluster;
     let month = format!("--month {:.7}", cdrs[0].ended_at.to_string());
-    let rerate = |options: &str| cli(cluster, format!("cdr rerate {month} --format csv {options}").trim_end());
+    let rerate = |options: &str| {
+        cli(cluster, format!("cdr rerate {month} --format csv {options}").trim_end())
+    };
 
     has(&rerate(""), &["caller,2,0,0,0.2000,0.2000,0.0000,0.0800,0.0800,EUR"]);
-    has(&cli(cluster, &format!("cdr summary {month} --by carrier --format csv")), &["callee,2,2,0,", "0.2000,0.0800,0.1200,EUR"]);
+    has(
+        &cli(cluster, &format!("cdr summary {month} --by carrier --format csv")),
+        &["callee,2,2,0,", "0.2000,0.0800,0.1200,EUR"],
+    );
     let statement = cli(cluster, &format!("cdr export {month} --tenant caller --format statement"));
-    assert!(statement.lines().count() == 3 && statement.ends_with(",60,0.1000,0.0000,0.1000,EUR\n"), "{statement}");
+    assert!(
+        statement.lines().count() == 3 && statement.ends_with(",60,0.1000,0.0000,0.1000,EUR\n"),
+        "{statement}"
+    );
 
     write(cluster, "change.csv", "prefix,rate\n1,0.07\n");
-    has(&cli(cluster, "deck apply retail change.csv --merge --dry-run"), &["0.0700 EUR per minute, billed 60/60 2 -0.0600", "the 2 calls of the last 30 days would have cost 0.0600 less"]);
-    write(cluster, "other.toml", &cli(cluster, "config show").replace("[[deck]]\nname = \"callee\"", "[[deck]]\nname = \"callee\"\nexchange_rate = \"2\""));
+    has(
+        &cli(cluster, "deck apply retail change.csv --merge --dry-run"),
+        &[
+            "0.0700 EUR per minute, billed 60/60 2 -0.0600",
+            "the 2 calls of the last 30 days would have cost 0.0600 less",
+        ],
+    );
+    write(
+        cluster,
+        "other.toml",
+        &cli(cluster, "config show").replace(
+            "[[deck]]\nname = \"callee\"",
+            "[[deck]]\nname = \"callee\"\nexchange_rate = \"2\"",
+        ),
+    );
     has(&rerate("--with-config other.toml"), &["0.0800,0.1600,EUR"]);
     has(&rerate("--deck callee"), &["caller,2,2,0,0.2000,0.0800,-0.1200"]);
     assert_rejected(cluster, "cdr rerate --deck wholesale", "does not exist");
@@ -55,7 +84,14 @@ async fn past_calls_are_priced_again_and_each_difference_is_booked_once() {
         24.12.2026 10:05;100;1001001;30;other;0,05\n24.12.2026 10:06;100;+999123456;30;callee;0,05\n";
     write(cluster, "old.csv", foreign);
     let compared = cli(cluster, "cdr rerate old.csv --trunk-in caller");
-    has(&compared, &["caller 3 1 1 1", "goes to callee, not other; costs 0.0800, not 0.0500", "4 caller +999123456 rejected with"]);
+    has(
+        &compared,
+        &[
+            "caller 3 1 1 1",
+            "goes to callee, not other; costs 0.0800, not 0.0500",
+            "4 caller +999123456 rejected with",
+        ],
+    );
 
     // The leader has had time to collect the old versions, and a node that starts needs the first.
     tokio::time::sleep(std::time::Duration::from_secs(10)).await;

@@ -323,7 +323,8 @@ async fn imported_users_register_with_their_old_passwords_and_hashes() {
     let cluster = Cluster::start(&ClusterOptions { nodes: 1, ..options() }).await.unwrap();
     let domain = cluster.sip(1).ip().to_string();
     let hash = holdline_sip::digest::ha1("carl", &domain, "only-a-hash").md5;
-    let hash: String = hash.iter().flat_map(|byte| format!("{byte:02x}").into_bytes()).map(char::from).collect();
+    let hash: String =
+        hash.iter().flat_map(|byte| format!("{byte:02x}").into_bytes()).map(char::from).collect();
     let file = format!(
         "id,username,domain,password,ha1,ha1b\n1,anna,{domain},\"a\"\"b,c\",,\n2,bert,{domain},0815,,\n3,carl,{domain},,{hash},\n"
     );
@@ -331,7 +332,12 @@ async fn imported_users_register_with_their_old_passwords_and_hashes() {
     let imported = crate::configuration::cli(&cluster, "user import subscriber.csv");
     assert!(imported.contains("2 with a weak password, 1 with only a hash"), "{imported}");
     let at = cluster.site().phones();
-    for (user, password, status) in [("anna", "a\"b,c", 200), ("bert", "0815", 200), ("carl", "only-a-hash", 200), ("carl", "", 401)] {
+    for (user, password, status) in [
+        ("anna", "a\"b,c", 200),
+        ("bert", "0815", 200),
+        ("carl", "only-a-hash", 200),
+        ("carl", "", 401),
+    ] {
         let mut phone = Phone::new(at, user, &domain, password, at).await.unwrap();
         assert_eq!(phone.register(cluster.sip(1), 600).await.unwrap().status, status, "{user}");
     }

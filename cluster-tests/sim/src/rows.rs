@@ -106,7 +106,7 @@ fn sign_up(turn: u64, rival: &str) -> (Option<Name>, NewRows) {
     let name = format!("{rival}-{turn}");
     let address = format!("10.9.{}.{}", turn / 250 % 250, turn % 250 + 1);
     let file = format!("name,trunk.name,trunk.address\n{name},{name},{address}\n");
-    (Some(name.as_str().into()), NewRows::Imported { file, replace: false })
+    (Some(name.as_str().into()), NewRows::Imported { file: file.into_bytes(), replace: false })
 }
 
 /// Creates, changes and removes one tenant in turn.

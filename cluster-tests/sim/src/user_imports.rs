@@ -22,7 +22,14 @@ pub(crate) fn start(hosts: &[Host], now_ms: u64) {
     let round = now_ms / EVERY_MS;
     let chunk = |aor| {
         let ha1 = Ha1 { md5: [1; 16], sha256: [2; 32] };
-        let record = UserRecord { aor, tenant: "default".into(), ha1, login_ha1: Vec::new(), max_bindings: None, changed_at: Millis(0) };
+        let record = UserRecord {
+            aor,
+            tenant: "default".into(),
+            ha1,
+            login_ha1: Vec::new(),
+            max_bindings: None,
+            changed_at: Millis(0),
+        };
         UserChunk(vec![ImportedUser { record, replace: false, is_md5_only: false }])
     };
     if now_ms.is_multiple_of(EVERY_MS)
@@ -33,14 +40,18 @@ pub(crate) fn start(hosts: &[Host], now_ms: u64) {
     {
         let parts = users(round).map(chunk).collect();
         // Any step may fail during a fault.
-        host.spawn(async move { user_imports::commit(&started.control.replica, round, parts).await }.map(drop));
+        host.spawn(
+            async move { user_imports::commit(&started.control.replica, round, parts).await }
+                .map(drop),
+        );
     }
 }
 
 /// Returns a description if the node has only a part of an import.
 pub(crate) fn partial(host: &Host) -> Option<String> {
     let state = host.started()?.raft.state();
-    let count = |round| users(round).filter(|aor| matches!(state.user(aor), Ok(Some(_)))).count() as u64;
+    let count =
+        |round| users(round).filter(|aor| matches!(state.user(aor), Ok(Some(_)))).count() as u64;
     let round = (0..ROUNDS).find(|round| count(*round) % CHUNKS != 0)?;
     Some(format!("{}: import {round} has added {} of {CHUNKS} users", host.id, count(round)))
 }

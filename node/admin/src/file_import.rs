@@ -68,7 +68,12 @@ impl FileImports {
 }
 
 /// Reads the body into a single buffer, so that the file is never in memory twice.
-async fn read(body: Body, idle_timeout: Duration, limit: usize, progress: &Progress) -> Result<Vec<u8>, Problem> {
+async fn read(
+    body: Body,
+    idle_timeout: Duration,
+    limit: usize,
+    progress: &Progress,
+) -> Result<Vec<u8>, Problem> {
     let announced = usize::try_from(body.size_hint().lower()).unwrap_or(0);
     let mut file = Vec::with_capacity(announced.min(limit));
     let mut data = body.into_data_stream();
@@ -121,7 +126,9 @@ mod tests {
             .on_thread_start(move || started.store(true, Ordering::SeqCst))
             .build()
             .unwrap();
-        let file = runtime.block_on(read(Body::from("49,0.01"), TIMEOUT, 7, &Progress::default())).unwrap();
+        let file = runtime
+            .block_on(read(Body::from("49,0.01"), TIMEOUT, 7, &Progress::default()))
+            .unwrap();
         assert_eq!(file, b"49,0.01");
         assert!(has_thread.load(Ordering::SeqCst));
     }

@@ -37,7 +37,8 @@ pub(super) async fn check(
     };
     let import = import_limit(&request);
     let limit = import.unwrap_or(limit);
-    let is_bulk = import.is_some() || [holdline_api::remove_tenants::PATH, holdline_api::rerate_cdrs::PATH].contains(&path);
+    let is_bulk = import.is_some()
+        || [holdline_api::remove_tenants::PATH, holdline_api::rerate_cdrs::PATH].contains(&path);
     let receiving = match is_bulk {
         true => IMPORT_TIMEOUT,
         false if is_prompt(path) => WIDE_CHANGE_TIMEOUT,
@@ -86,8 +87,12 @@ pub(super) fn import_limit(request: &Request) -> Option<usize> {
         "PUT" if is_deck(path) => Some(holdline_deck::MAX_FILE_BYTES),
         "PUT" if path == holdline_api::load_cdrs::PATH => Some(holdline_api::MAX_CDR_UPLOAD_BYTES),
         "PATCH" if path == "/v1/numbers" => Some(holdline_routing::numbers::MAX_FILE_BYTES),
-        "PATCH" if path == holdline_api::import_users::PATH => Some(holdline_api::MAX_USER_FILE_BYTES),
-        "POST" if path == holdline_api::compare_cdrs::PATH => Some(holdline_api::MAX_CDR_FILE_BYTES),
+        "PATCH" if path == holdline_api::import_users::PATH => {
+            Some(holdline_api::MAX_USER_FILE_BYTES)
+        }
+        "POST" if path == holdline_api::compare_cdrs::PATH => {
+            Some(holdline_api::MAX_CDR_FILE_BYTES)
+        }
         "PATCH" if path == holdline_api::import_tenants::PATH => {
             Some(holdline_api::MAX_TENANT_FILE_BYTES)
         }

@@ -89,7 +89,9 @@ impl Gaps {
                 // lost its dialog in some other way.
                 Notice::NoDialog if hangup.alive_at.since(gap.end) > doubled_ms => break,
                 // A later gap explains it, and the party has outlived this one.
-                Notice::NoDialog if earliest < hangup.arrived && hangup.alive_at >= gap.end => break,
+                Notice::NoDialog if earliest < hangup.arrived && hangup.alive_at >= gap.end => {
+                    break;
+                }
                 Notice::NoDialog => timeout_ms,
             };
             if gap.end > hangup.answered_at && earliest.since(gap.end) <= window_ms + SLACK_MS {

@@ -37,7 +37,12 @@ impl Console {
         let is_terminal = io::stdout().is_terminal();
         let is_interactive = io::stdin().is_terminal() && io::stderr().is_terminal();
         let input = is_interactive.then(|| Box::new(BufReader::new(io::stdin())) as Box<_>);
-        Self { out: Box::new(io::BufWriter::with_capacity(64 << 10, io::stdout())), err: Box::new(io::stderr()), is_terminal, input }
+        Self {
+            out: Box::new(io::BufWriter::with_capacity(64 << 10, io::stdout())),
+            err: Box::new(io::stderr()),
+            is_terminal,
+            input,
+        }
     }
 
     /// Returns a non-interactive console that writes to `out` and `err`, without colours.

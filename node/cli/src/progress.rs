@@ -28,14 +28,22 @@ impl Progress {
             return;
         }
         if !self.is_drawn || self.bar.length().is_some() != total.is_some() {
-            let template = if total.is_some() { "[{bar:25}] {percent:>2} %, {msg}" } else { "{spinner} {msg}, {elapsed}" };
-            let style = ProgressStyle::with_template(template).unwrap_or_else(|_| ProgressStyle::default_bar());
+            let template = if total.is_some() {
+                "[{bar:25}] {percent:>2} %, {msg}"
+            } else {
+                "{spinner} {msg}, {elapsed}"
+            };
+            let style = ProgressStyle::with_template(template)
+                .unwrap_or_else(|_| ProgressStyle::default_bar());
             self.bar.set_style(style.progress_chars("#.").tick_chars("|/-\\ "));
         }
         if !std::mem::replace(&mut self.is_drawn, true) {
             self.bar.set_draw_target(ProgressDrawTarget::stderr());
         }
-        total.map_or_else(|| self.bar.unset_length(), |total| self.bar.set_length(total.max(done + done / 99 + 1)));
+        total.map_or_else(
+            || self.bar.unset_length(),
+            |total| self.bar.set_length(total.max(done + done / 99 + 1)),
+        );
         self.bar.set_position(done);
         self.bar.set_message(text());
     }
@@ -56,7 +64,7 @@ pub(crate) fn send<T>(client: &Client, request: Request<T>) -> Result<Response<T
     if ProgressDrawTarget::stderr().is_hidden() {
         return client.send(request);
     }
-    let (running, ended) = mpsc::channel::<!>();
+    let (running, ended) = mpsc::sync_channel::<!>(0);
     let asking = client.clone().with_timeout(QUIET_FOR);
     std::thread::scope(|scope| {
         scope.spawn(move || {
@@ -67,8 +75,13 @@ pub(crate) fn send<T>(client: &Client, request: Request<T>) -> Result<Response<T
             while let Err(RecvTimeoutError::Timeout) = ended.recv_timeout(pause) {
                 let answer = may_ask.then(|| asking.fetch(api::get_progress()));
                 may_ask &= !matches!(answer, Some(Err(ClientError::Rejected(_))));
-                let ProgressView { step, done, total } = answer.and_then(Result::ok).unwrap_or_default();
-                progress.show(|| step.unwrap_or_else(|| "waiting for the cluster".to_owned()), done, total);
+                let ProgressView { step, done, total } =
+                    answer.and_then(Result::ok).unwrap_or_default();
+                progress.show(
+                    || step.unwrap_or_else(|| "waiting for the cluster".to_owned()),
+                    done,
+                    total,
+                );
                 pause = POLL_EVERY;
             }
         });

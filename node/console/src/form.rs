@@ -347,7 +347,10 @@ impl Form {
         };
         // A file is the body, and its form's entries are in the query. The file is streamed to the
         // API, which limits its size and the number of imports.
-        let has_file = matches!(self, Self::Deck | Self::NumberImport | Self::CustomerImport | Self::UserImport);
+        let has_file = matches!(
+            self,
+            Self::Deck | Self::NumberImport | Self::CustomerImport | Self::UserImport
+        );
         let (unread, file) = if has_file { (Body::empty(), body) } else { (body, Body::empty()) };
         let (turn, entries) = user.form(unread).await?;
         let _turn = (!has_file).then_some(turn);

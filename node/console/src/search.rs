@@ -111,9 +111,12 @@ impl CallSearch {
 
     /// Returns the number as the API's pattern. A pasted number may contain punctuation.
     pub(crate) fn pattern(&self, user: &ConsoleUser) -> Option<String> {
-        let mut digits: String = self.number.trim().trim_end_matches('*').split_whitespace().collect();
+        let mut digits: String =
+            self.number.trim().trim_end_matches('*').split_whitespace().collect();
         if !digits.contains(char::is_alphabetic) {
-            digits = digits.replace("(0)", if digits.starts_with('+') { "" } else { "0" }).replace(['-', '.', '/', '(', ')'], "");
+            digits = digits
+                .replace("(0)", if digits.starts_with('+') { "" } else { "0" })
+                .replace(['-', '.', '/', '(', ')'], "");
         }
         given(&digits).map(|digits| if finds_prefixes(user) { digits + "*" } else { digits })
     }

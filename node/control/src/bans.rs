@@ -21,12 +21,16 @@ pub(crate) async fn run(replica: Replica, protection: Arc<Protection>) {
             continue;
         }
         let bans = protection.bans.load_full();
-        let mut manual = bans.all().filter(|ban| ban.reason == BanReason::Operator).peekable();
-        if manual.peek().is_none() {
+        let manual: Vec<_> = bans
+            .all()
+            .filter(|ban| ban.reason == BanReason::Operator)
+            .map(ban_sync::stored)
+            .collect();
+        if manual.is_empty() {
             continue;
         }
         let Ok(mut stored) = replica.singleton::<ManualBans>().await else { continue };
-        for ban in manual.map(ban_sync::stored).collect::<Vec<_>>() {
+        for ban in manual {
             if stored.bans.contains(&ban) {
                 continue;
             }

@@ -83,7 +83,14 @@ impl DeckUpload {
     fn import(self, format: Format, canceled: &AtomicBool) -> Result<ImportedRates, ImportError> {
         let Self { file, layout, before, stored_as, is_merge, now } = self;
         let stored_as = stored_as.filter(|_| format >= Format::V2);
-        let importer = Importer { layout, before: Some(&before), stored_as, is_merge, now, canceled: Some(canceled) };
+        let importer = Importer {
+            layout,
+            before: Some(&before),
+            stored_as,
+            is_merge,
+            now,
+            canceled: Some(canceled),
+        };
         let DeckImport { table, report } = importer.import(&file)?;
         drop(file);
         let bytes = Bytes::from(table.encode());
@@ -92,9 +99,18 @@ impl DeckUpload {
         // A layer that changes nothing must not become a version.
         let unchanged = stored_as.filter(|_| parts.as_ref().is_some_and(|[old, new]| old == new));
         let table = if unchanged.is_some() { Arc::clone(&before) } else { Arc::new(table) };
-        let parts = parts.map_or_else(|| [&before, &table].map(Arc::clone), |parts| parts.map(Arc::new));
+        let parts =
+            parts.map_or_else(|| [&before, &table].map(Arc::clone), |parts| parts.map(Arc::new));
         let changes = parts[0].changes(&parts[1], now);
-        Ok(ImportedRates { id: unchanged.unwrap_or(id), bytes, table, report, changes, before, parts })
+        Ok(ImportedRates {
+            id: unchanged.unwrap_or(id),
+            bytes,
+            table,
+            report,
+            changes,
+            before,
+            parts,
+        })
     }
 }
 
@@ -142,7 +158,9 @@ impl Decks {
         };
         let guard = CancelOnDrop::default();
         let canceled = Arc::clone(&guard.0);
-        self.replica.run_low_priority(move |state| upload.import(state.format(), &canceled).map(shared)).await
+        self.replica
+            .run_low_priority(move |state| upload.import(state.format(), &canceled).map(shared))
+            .await
     }
 
     /// Commits rates in chunks, slowly enough not to delay calls. A retry resumes after the last

@@ -78,13 +78,13 @@ pub mod reencrypt;
 mod round_trips;
 pub mod scrub;
 pub mod staging;
-pub mod user_imports;
 mod start;
 mod status;
 mod suspended_calls;
 mod takeover_events;
 mod tenants;
 mod trunks;
+pub mod user_imports;
 
 pub use access::AccessStore;
 pub use audit_trail::AuditTrail;

@@ -12,7 +12,11 @@ use crate::staging::{DiscardOnDrop, commit_idempotent, stage_chunk};
 ///
 /// # Errors
 /// After [`ReplicaError::Undecided`], the leader completes the import if it has begun to take effect.
-pub async fn commit(replica: &Replica, change: u64, parts: Vec<UserChunk>) -> Result<(), ReplicaError> {
+pub async fn commit(
+    replica: &Replica,
+    change: u64,
+    parts: Vec<UserChunk>,
+) -> Result<(), ReplicaError> {
     let command = |step| Command::UserImport(Box::new(step));
     let _discard = DiscardOnDrop::new(replica, command(UserImportCommand::Discard { change }));
     let count = parts.len();
@@ -21,7 +25,8 @@ pub async fn commit(replica: &Replica, change: u64, parts: Vec<UserChunk>) -> Re
     for (index, chunk) in (0..).zip(parts) {
         replica.progress.set("replicating", index as usize, count);
         tokio::time::sleep(pause).await;
-        let stage = UserImportCommand::Stage { change, index, chunks, chunk, at: replica.clock.now() };
+        let stage =
+            UserImportCommand::Stage { change, index, chunks, chunk, at: replica.clock.now() };
         pause = stage_chunk(replica, &command(stage)).await?;
     }
     for index in 0..chunks {

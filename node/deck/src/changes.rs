@@ -55,7 +55,9 @@ impl PriceChange<'_> {
     fn ordering(&self) -> Option<Ordering> {
         let (was, is) = (self.was?.tariff, self.is?.tariff);
         // Longer increments cost more, even if a whole minute costs the same.
-        let cost = |tariff: &Tariff| (tariff.minute(), tariff.minimum_s, tariff.increment_s, tariff.connect_fee);
+        let cost = |tariff: &Tariff| {
+            (tariff.minute(), tariff.minimum_s, tariff.increment_s, tariff.connect_fee)
+        };
         Some(cost(is).cmp(&cost(was)))
     }
 }
@@ -87,7 +89,12 @@ impl RateTable {
     }
 
     /// Like [`Self::changes`], and shows each change to `visit`, in the order of the prefixes.
-    pub fn each_change<'a>(&'a self, new: &'a Self, at: Millis, mut visit: impl FnMut(PriceChange<'a>)) -> RateChanges {
+    pub fn each_change<'a>(
+        &'a self,
+        new: &'a Self,
+        at: Millis,
+        mut visit: impl FnMut(PriceChange<'a>),
+    ) -> RateChanges {
         let mut changes = RateChanges::default();
         let mut count = |change: PriceChange<'a>, factor: u64| {
             *match change.ordering() {
@@ -99,7 +106,11 @@ impl RateTable {
             changes.tenfold += usize::from(factor >= 10);
             visit(change);
         };
-        let removal = |was: &PricedPrefix<'a>| PriceChange { prefix: was.prefix, was: self.dearest_of(was.rows, at), is: None };
+        let removal = |was: &PricedPrefix<'a>| PriceChange {
+            prefix: was.prefix,
+            was: self.dearest_of(was.rows, at),
+            is: None,
+        };
         let mut old = self.prices(at).peekable();
         for is in new.prices(at) {
             let prefix = is.prefix;
@@ -117,12 +128,15 @@ impl RateTable {
             // A series that the new deck lacks shows only from the other side.
             let old_rows = if self.scopes.is_empty() { &[][..] } else { was.rows };
             let back = self.paired(old_rows, new, is.rows, at);
-            let pairs = new.paired(is.rows, self, was.rows, at).map(|(is, was)| (was, is)).chain(back);
+            let pairs =
+                new.paired(is.rows, self, was.rows, at).map(|(is, was)| (was, is)).chain(back);
             let all = pairs.map(|(was, is)| PriceChange { prefix, was: Some(was), is: Some(is) });
             let mut factor = 0;
             let differing = all.filter(|change| change.ordering() != Some(Ordering::Equal));
             let differing = differing.inspect(|change| factor = change.factor().max(factor));
-            if let Some(change) = differing.max_by_key(|change| (change.ordering(), change.factor())) {
+            if let Some(change) =
+                differing.max_by_key(|change| (change.ordering(), change.factor()))
+            {
                 count(change, factor);
             }
         }
@@ -135,7 +149,8 @@ impl RateTable {
     pub(crate) fn latest_rate(&self, prefix: DialPrefix) -> Option<DeckRate<'_>> {
         let mut shorter = std::iter::successors(Some(prefix), |prefix| prefix.shorter());
         let own = shorter.find_map(|prefix| {
-            let priced = self.rates_of(prefix).filter(|rate| rate.tariff.status == RateStatus::Priced);
+            let priced =
+                self.rates_of(prefix).filter(|rate| rate.tariff.status == RateStatus::Priced);
             priced.max_by_key(|rate| (rate.tariff.from, rate.tariff.minute()))
         });
         let base = self.base.as_ref().and_then(|base| base.latest_rate(prefix));
@@ -151,8 +166,13 @@ impl RateTable {
         at: Millis,
     ) -> impl Iterator<Item = (DeckRate<'a>, DeckRate<'a>)> {
         self.latest(rows, at).filter_map(move |own| {
-            let is_same = |rate: &DeckRate<'_>| self.scopes.is_same(own.tariff.scope(), &other.scopes, rate.tariff.scope());
-            Some((own, other.latest(others, at).find(is_same).or_else(|| other.dearest_of(others, at))?))
+            let is_same = |rate: &DeckRate<'_>| {
+                self.scopes.is_same(own.tariff.scope(), &other.scopes, rate.tariff.scope())
+            };
+            Some((
+                own,
+                other.latest(others, at).find(is_same).or_else(|| other.dearest_of(others, at))?,
+            ))
         })
     }
 
@@ -167,7 +187,11 @@ impl RateTable {
 
     /// Returns two rates for each series among the rows of a prefix, if they are prices: that at the
     /// time `at`, and the last one that has not expired.
-    fn outlook<'a>(&'a self, rows: &'a [RateRow], at: Millis) -> impl Iterator<Item = [Option<DeckRate<'a>>; 2]> {
+    fn outlook<'a>(
+        &'a self,
+        rows: &'a [RateRow],
+        at: Millis,
+    ) -> impl Iterator<Item = [Option<DeckRate<'a>>; 2]> {
         self.split(rows).map(move |rows| {
             let newest_first = rows.iter().rev().filter_map(|row| self.rate(row));
             let mut unexpired = newest_first.filter(|rate| at < rate.tariff.until).peekable();

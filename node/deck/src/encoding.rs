@@ -87,7 +87,10 @@ impl RateTable {
     pub fn decode_layer(&self, bytes: &[u8]) -> Result<Self, CorruptRates> {
         let root = Self::root_of(bytes).ok_or(CorruptRates)?;
         let top = Self::decode(bytes.get(1 + root.0.len()..).unwrap_or_default())?;
-        Ok(Self { layer: Some(Layer { root, prefixes: top.listed().collect() }), ..self.overlaid(&top) })
+        Ok(Self {
+            layer: Some(Layer { root, prefixes: top.listed().collect() }),
+            ..self.overlaid(&top)
+        })
     }
 }
 

@@ -67,7 +67,8 @@ impl RateTable {
         prefixes.extend(&layer.prefixes);
         prefixes.sort_unstable();
         prefixes.dedup();
-        (own.map_or(id, |own| own.root) == layer.root).then(|| [self, new].map(|table| table.only(&prefixes)))
+        (own.map_or(id, |own| own.root) == layer.root)
+            .then(|| [self, new].map(|table| table.only(&prefixes)))
     }
 
     /// Returns a copy in which the prefixes of `top` have the rates of `top`.
@@ -85,7 +86,9 @@ impl RateTable {
         let mut rest = self.rows.as_slice();
         for rows in top.by_prefix() {
             let Some(prefix) = rows.first().map(|row| row.prefix) else { continue };
-            let mut split = |is_before: &dyn Fn(&RateRow) -> bool| rest.split_off(..rest.partition_point(is_before));
+            let mut split = |is_before: &dyn Fn(&RateRow) -> bool| {
+                rest.split_off(..rest.partition_point(is_before))
+            };
             all.rows.extend(split(&|row| row.prefix < prefix).unwrap_or_default());
             split(&|row| row.prefix == prefix);
             let mut rates = Vec::new();
@@ -107,7 +110,10 @@ impl RateTable {
 
     /// Returns a table that has special prices, and refers to `base` for all others.
     #[must_use]
-    pub fn with_special_prices(base: Arc<Self>, prices: &[(DialPrefix, crate::SpecialPrice)]) -> Self {
+    pub fn with_special_prices(
+        base: Arc<Self>,
+        prices: &[(DialPrefix, crate::SpecialPrice)],
+    ) -> Self {
         let mut top = Self { scopes: Default::default(), ..base.without_rates() };
         let mut appender = Appender::default();
         let is_open = |prefix: DialPrefix| {
@@ -140,7 +146,10 @@ impl RateTable {
 }
 
 /// Returns the number of an item in a list, counted from 1, and adds it if it is new. No item is 0.
-fn numbered<T: Clone + PartialEq, N: TryFrom<usize> + Default>(list: &mut Vec<T>, item: Option<&T>) -> N {
+fn numbered<T: Clone + PartialEq, N: TryFrom<usize> + Default>(
+    list: &mut Vec<T>,
+    item: Option<&T>,
+) -> N {
     let Some(item) = item else { return N::default() };
     let index = list.iter().position(|known| known == item).unwrap_or_else(|| {
         list.push(item.clone());

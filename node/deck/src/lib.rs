@@ -32,7 +32,8 @@ pub use changes::{PriceChange, RateChanges};
 pub use encoding::{CorruptRates, rates_id};
 pub use holdline_types::{Currency, InvalidPrice, Price};
 pub use import::{
-    DateReader, DeckImport, ImportError, ImportReport, Importer, MAX_FILE_BYTES, RowError, RowProblem, import,
+    DateReader, DeckImport, ImportError, ImportReport, Importer, MAX_FILE_BYTES, RowError,
+    RowProblem, import,
 };
 pub use jurisdiction::Jurisdiction;
 pub use layout::{Column, DateOrder, DecimalMark, DeckLayout, Headings, LayoutError};

@@ -46,8 +46,10 @@ impl std::str::FromStr for DialPrefix {
     type Err = crate::InvalidTerms;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let digits = Some(text.trim_prefix('+')).filter(|digits| !digits.is_empty() && !digits.starts_with('0'));
-        let prefix = digits.and_then(|digits| Self::default().append(if text == "*" { "" } else { digits }));
+        let digits = Some(text.trim_prefix('+'))
+            .filter(|digits| !digits.is_empty() && !digits.starts_with('0'));
+        let prefix =
+            digits.and_then(|digits| Self::default().append(if text == "*" { "" } else { digits }));
         prefix.ok_or(crate::InvalidTerms::Prefix)
     }
 }

@@ -28,9 +28,13 @@ pub struct SpecialPrice {
 pub enum InvalidTerms {
     #[error("expected a minimum and an increment in seconds, such as 60/60 or 30/6")]
     Steps,
-    #[error("expected a price per minute with optional increments and connect fee, such as \"0.012 60/1 +0.01\", or \"blocked\"")]
+    #[error(
+        "expected a price per minute with optional increments and connect fee, such as \"0.012 60/1 +0.01\", or \"blocked\""
+    )]
     Price,
-    #[error("expected up to 15 digits that start with the country code, or * for all other numbers")]
+    #[error(
+        "expected up to 15 digits that start with the country code, or * for all other numbers"
+    )]
     Prefix,
 }
 
@@ -45,7 +49,9 @@ impl SpecialPrice {
     pub fn of(tariff: &Tariff) -> Option<Self> {
         let [price, ..] = tariff.rates;
         let priced = (tariff.status == RateStatus::Priced).then_some(tariff);
-        let is_plain = tariff.rates == [price; 3] && (tariff.origin, tariff.band) == (0, 0) && tariff.status != RateStatus::Deleted;
+        let is_plain = tariff.rates == [price; 3]
+            && (tariff.origin, tariff.band) == (0, 0)
+            && tariff.status != RateStatus::Deleted;
         is_plain.then(|| Self {
             per_minute: priced.map(|_| price),
             steps: priced.map(|tariff| Steps(tariff.minimum_s, tariff.increment_s)),
@@ -58,9 +64,15 @@ impl SpecialPrice {
     pub fn file(prefix: crate::DialPrefix, price: Option<Self>) -> String {
         let prefix = if prefix.len() == 0 { "*".to_owned() } else { format!("+{prefix}") };
         let Some(Self { per_minute: Some(rate), steps, connect_fee }) = price else {
-            return format!("prefix,rate,status\n{prefix},0.0,{}\n", if price.is_some() { BLOCKED } else { "deleted" });
+            return format!(
+                "prefix,rate,status\n{prefix},0.0,{}\n",
+                if price.is_some() { BLOCKED } else { "deleted" }
+            );
         };
-        let optional = [steps.map(|steps| (",increment", format!(",{steps}"))), connect_fee.map(|fee| (",connect fee", format!(",{fee}")))];
+        let optional = [
+            steps.map(|steps| (",increment", format!(",{steps}"))),
+            connect_fee.map(|fee| (",connect fee", format!(",{fee}"))),
+        ];
         let (headings, cells): (String, String) = optional.into_iter().flatten().unzip();
         format!("prefix,rate{headings}\n{prefix},{rate}{cells}\n")
     }
@@ -72,8 +84,16 @@ impl SpecialPrice {
         };
         let steps = self.steps.or(usual.map(|usual| Steps(usual.minimum_s, usual.increment_s)));
         let Steps(minimum_s, increment_s) = steps.unwrap_or(Steps::DEFAULT);
-        let connect_fee = self.connect_fee.or(usual.map(|usual| usual.connect_fee)).unwrap_or_default();
-        Tariff { rates: [price; 3], connect_fee, minimum_s, increment_s, status: RateStatus::Priced, ..Tariff::DELETION }
+        let connect_fee =
+            self.connect_fee.or(usual.map(|usual| usual.connect_fee)).unwrap_or_default();
+        Tariff {
+            rates: [price; 3],
+            connect_fee,
+            minimum_s,
+            increment_s,
+            status: RateStatus::Priced,
+            ..Tariff::DELETION
+        }
     }
 }
 
@@ -81,7 +101,8 @@ impl FromStr for Steps {
     type Err = InvalidTerms;
 
     fn from_str(text: &str) -> Result<Self, InvalidTerms> {
-        let (minimum, step) = seconds(text).ok().filter(|(_, step)| *step > 0).ok_or(InvalidTerms::Steps)?;
+        let (minimum, step) =
+            seconds(text).ok().filter(|(_, step)| *step > 0).ok_or(InvalidTerms::Steps)?;
         Ok(Self(minimum.unwrap_or(step), step))
     }
 }
@@ -99,7 +120,9 @@ impl FromStr for SpecialPrice {
         let steps = words.next_if(|word| word.contains('/')).map(str::parse).transpose()?;
         let fee = words.next_if(|word| word.starts_with('+'));
         let connect_fee = fee.map(|fee| price(fee.trim_prefix('+'))).transpose()?;
-        words.next().map_or(Ok(Self { per_minute, steps, connect_fee }), |_| Err(InvalidTerms::Price))
+        words
+            .next()
+            .map_or(Ok(Self { per_minute, steps, connect_fee }), |_| Err(InvalidTerms::Price))
     }
 }
 

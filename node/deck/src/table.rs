@@ -83,7 +83,10 @@ impl RateTable {
         let Some(base) = &self.base else { return own };
         // A special price does not open a destination that the base blocks.
         let usual = base.lookup_from(caller, number, at);
-        usual.into_iter().chain(own).max_by_key(|rate| (rate.tariff.status == RateStatus::Blocked, rate.prefix.len()))
+        usual
+            .into_iter()
+            .chain(own)
+            .max_by_key(|rate| (rate.tariff.status == RateStatus::Blocked, rate.prefix.len()))
     }
 
     fn lookup_own(&self, caller: &str, number: DialPrefix, at: Millis) -> Option<DeckRate<'_>> {
@@ -230,12 +233,17 @@ impl RateTable {
     #[must_use]
     pub fn prefixes(&self) -> usize {
         let Some(base) = &self.base else { return self.prefixes };
-        base.prefixes() + self.rows.iter().filter(|row| base.rates_of(row.prefix).next().is_none()).count()
+        base.prefixes()
+            + self.rows.iter().filter(|row| base.rates_of(row.prefix).next().is_none()).count()
     }
 
     /// Returns the rates with their positions, in the order of their prefixes, from the position `first` on.
     /// `search` is the start of a prefix or a number, or a part of a destination's name in any letter case.
-    pub fn search(&self, search: &str, first: usize) -> impl Iterator<Item = (usize, DeckRate<'_>)> {
+    pub fn search(
+        &self,
+        search: &str,
+        first: usize,
+    ) -> impl Iterator<Item = (usize, DeckRate<'_>)> {
         let digits: String = search.chars().filter(|c| !" -().".contains(*c)).collect();
         let number = DialPrefix::of_number(&digits);
         let text = search.trim().to_lowercase();
@@ -245,10 +253,15 @@ impl RateTable {
             (number.is_none() && name.to_lowercase().contains(&text)).then_some(offset - name.len())
         });
         let names: BTreeSet<usize> = yielding(names).collect();
-        let found = yielding(self.rows.iter().enumerate().skip(first)).filter(move |(_, row)| match number {
-            Some(number) => number.is_prefix_of(row.prefix) || row.prefix.is_prefix_of(number),
-            None => names.contains(&(row.destination as usize)),
-        });
+        let found =
+            yielding(self.rows.iter().enumerate().skip(first)).filter(
+                move |(_, row)| match number {
+                    Some(number) => {
+                        number.is_prefix_of(row.prefix) || row.prefix.is_prefix_of(number)
+                    }
+                    None => names.contains(&(row.destination as usize)),
+                },
+            );
         found.filter_map(|(position, row)| Some((position, self.rate(row)?)))
     }
 
@@ -401,12 +414,14 @@ impl<'a> DeckRate<'a> {
 /// Prints the terms, as in `0.0120 EUR per minute, billed 60/1, plus 0.0100 per call`.
 impl fmt::Display for DeckRate<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Tariff { rates: [inter, intra, neither], connect_fee, minimum_s, increment_s, .. } = *self.tariff;
+        let Tariff { rates: [inter, intra, neither], connect_fee, minimum_s, increment_s, .. } =
+            *self.tariff;
         match self.tariff.status {
             RateStatus::Blocked => f.write_str("blocked")?,
             RateStatus::Deleted => f.write_str("deleted")?,
             RateStatus::Priced => {
-                let currency = self.table.currency.map(|code| format!(" {code}")).unwrap_or_default();
+                let currency =
+                    self.table.currency.map(|code| format!(" {code}")).unwrap_or_default();
                 write!(f, "{neither}{currency} per minute")?;
                 if [inter, intra] != [neither; 2] {
                     write!(f, " (interstate {inter}, intrastate {intra})")?;

@@ -114,7 +114,11 @@ impl Registrar {
         // Some phones choose SHA-256 in any position. The choice is that of the whole domain, so that it
         // does not reveal which users exist.
         let is_md5_only = algorithms.0.is_empty() && self.directory.has_md5_only_users(realm);
-        for algorithm in algorithms.offered(&request.message).iter().take(if is_md5_only { 1 } else { usize::MAX }) {
+        for algorithm in algorithms.offered(&request.message).iter().take(if is_md5_only {
+            1
+        } else {
+            usize::MAX
+        }) {
             let value = challenge(realm, &nonce, *algorithm, stale);
             response = response.header(scope.challenge(), value);
         }

@@ -188,7 +188,10 @@ fn of_rejection(rejection: &Rejection, detail: String) -> Problem {
             detail,
             "read the active version (holdline config show), and repeat the change for it",
         ),
-        Rejection::TenantsChanged | Rejection::TenantsNotStaged | Rejection::PromptNotStaged | Rejection::UsersNotStaged => {
+        Rejection::TenantsChanged
+        | Rejection::TenantsNotStaged
+        | Rejection::PromptNotStaged
+        | Rejection::UsersNotStaged => {
             Unavailable::problem(detail, "nothing was changed; send the request again")
         }
         Rejection::UnknownRates(_) => InvalidConfig::problem(

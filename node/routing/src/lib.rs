@@ -41,7 +41,9 @@ pub use routing::{
 pub use routing::{DiversionPolicy, ReferPolicy, TrunkRole};
 pub use routing::{DocumentRecording, RecordingMode, RecordingPolicy, TenantRecording};
 pub use routing::{Forward, InboundDecks, is_extension, with_portability};
-pub use routing::{RateDeck, SaleRequest, SellDeck, SellPolicy, SellTerms, UnpricedPolicy};
+pub use routing::{
+    RateDeck, Repriced, SaleRequest, SellDeck, SellPolicy, SellTerms, UnpricedPolicy,
+};
 pub use routing::{Sources, TenantDomain, TenantRoutes};
 pub use rules::{
     Barring, CallOrigin, Conditions, Country, DialPlan, HeaderAction, Hosts, NumberEdit,

@@ -240,7 +240,8 @@ impl Summary {
     /// calls, or else the one that delivered them.
     pub fn join_carriers(&mut self, is_carrier: impl Fn(&Name) -> bool) {
         for ((at, group), totals) in std::mem::take(&mut self.sums) {
-            let trunks = [CdrDimension::Trunk, CdrDimension::TrunkIn].map(|dimension| group.value(dimension).cloned());
+            let trunks = [CdrDimension::Trunk, CdrDimension::TrunkIn]
+                .map(|dimension| group.value(dimension).cloned());
             let carrier = trunks.into_iter().flatten().find(&is_carrier);
             let group = group.with(CdrDimension::TrunkIn, None).with(CdrDimension::Trunk, carrier);
             self.sums.entry((at, group)).or_default().merge(&totals);

@@ -39,7 +39,10 @@ impl Directory for StateDirectory {
     }
 
     fn has_md5_only_users(&self, domain: &str) -> bool {
-        matches!(self.state.keyed(domain.as_bytes()), Ok(Some(holdline_model::user_import::Md5Domain)))
+        matches!(
+            self.state.keyed(domain.as_bytes()),
+            Ok(Some(holdline_model::user_import::Md5Domain))
+        )
     }
 
     fn user(&self, aor: &Aor) -> Result<Option<UserRecord>, Unreadable> {

@@ -75,7 +75,10 @@ impl RateCache {
             // Decks that differ only in their special prices share the rest.
             prices => {
                 let usual = Markup { prices: Vec::new(), ..*last };
-                RateTable::with_special_prices(self.marked_up(id, &[earlier, &[usual]].concat())?, prices)
+                RateTable::with_special_prices(
+                    self.marked_up(id, &[earlier, &[usual]].concat())?,
+                    prices,
+                )
             }
         });
         let mut tables = self.marked_up.lock();

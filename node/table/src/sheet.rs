@@ -44,7 +44,8 @@ impl<'a> Sheet<'a> {
         let sample = file.get(..Encoding::ascii_valid_up_to(file) + SAMPLE_BYTES).unwrap_or(file);
         let mut detector = EncodingDetector::new(Iso2022JpDetection::Deny);
         detector.feed(sample, sample.len() == file.len());
-        let (text, encoding, is_malformed) = detector.guess(None, Utf8Detection::Allow).decode(file);
+        let (text, encoding, is_malformed) =
+            detector.guess(None, Utf8Detection::Allow).decode(file);
         let encoding = encoding.name();
         if text.contains('\0') {
             return Err(TableError::NotText("binary, or UTF-16 without a byte order mark"));

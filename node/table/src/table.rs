@@ -87,7 +87,8 @@ impl<'a> Table<'a> {
     /// # Errors
     /// The sheet has too many rows.
     pub fn of(sheet: Sheet<'a>, schema: &Schema<'_>) -> Result<Option<Self>, TableError> {
-        let mut best: Option<((usize, bool, Reverse<usize>), u8, SheetRow, _)> = None;
+        let mut best = None;
+        let mut best_score = None;
         for delimiter in sheet.delimiters() {
             for row in SheetReader::sample(&sheet.text, delimiter).into_iter().take(MAX_PREAMBLE) {
                 let keys: Vec<String> = row.cells().map(key_of).collect();
@@ -99,15 +100,16 @@ impl<'a> Table<'a> {
                     true => (usize::from(row.record.len() > 1), false, Reverse(row.cell(0).len())),
                     false => (known, known > 1, Reverse(row.line as usize)),
                 };
-                if (is_record || has_key) && best.as_ref().is_none_or(|(other, ..)| score > *other) {
-                    best = Some((score, delimiter, row, (!is_record).then_some(keys)));
+                if (is_record || has_key) && Some(score) > best_score {
+                    best_score = Some(score);
+                    best = Some((delimiter, row, (!is_record).then_some(keys)));
                 }
                 if is_record {
                     break;
                 }
             }
         }
-        let Some((_, delimiter, row, keys)) = best else {
+        let Some((delimiter, row, keys)) = best else {
             // The sample lacks a first row that is too long.
             SheetReader::new(&sheet.text, b',').next_after(0)?;
             return Ok(None);
@@ -245,7 +247,11 @@ impl Records<'_> {
             let cell = row.cell(index);
             if boolean(cell) == Some(inactive) || is_among(&cell.to_lowercase(), INACTIVE) {
                 let column = self.table.heading(index);
-                return Err(TableError::Inactive { line: row.line, column, value: shortened(cell) });
+                return Err(TableError::Inactive {
+                    line: row.line,
+                    column,
+                    value: shortened(cell),
+                });
             }
         }
         Ok(())

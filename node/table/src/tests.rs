@@ -22,7 +22,8 @@ fn read(file: impl AsRef<[u8]>) -> Result<Vec<String>, TableError> {
 #[test]
 fn a_file_as_people_save_it_gives_the_rows_of_the_clean_one() {
     let clean = "name,credit_limit\nBäckerei Müller,500\ngarage,20\n";
-    let utf16: Vec<u8> = format!("\u{feff}{clean}").encode_utf16().flat_map(u16::to_le_bytes).collect();
+    let utf16: Vec<u8> =
+        format!("\u{feff}{clean}").encode_utf16().flat_map(u16::to_le_bytes).collect();
     let mut files = vec![utf16, encoding_rs::WINDOWS_1252.encode(clean).0.into_owned()];
     let texts = [
         format!("\u{feff}{clean}"),
@@ -36,7 +37,8 @@ fn a_file_as_people_save_it_gives_the_rows_of_the_clean_one() {
         format!("{clean}{}(2 rows)", "name,credit_limit\n# no more\n---+---\n"),
         clean.replace("name,credit_limit", "NAME,Credit Limit").trim_end().to_owned(),
         clean.replace(",500", ", \"500\"").replace(",20", ",=\"20\""),
-        ",Note,CreditLimit,Name,Active\n,\"a, b\",500,\"Bäckerei Müller\",TRUE\n,,20,garage,yes\n".to_owned(),
+        ",Note,CreditLimit,Name,Active\n,\"a, b\",500,\"Bäckerei Müller\",TRUE\n,,20,garage,yes\n"
+            .to_owned(),
     ];
     files.extend(texts.map(String::into_bytes));
     for file in files {
@@ -90,7 +92,10 @@ fn a_number_is_read_only_if_it_has_one_meaning() {
     for cell in ["1234.5", "1234,50", "1.234,5", "1,234.50", "1 234,5 €", "1'234.5", "$1,234.5"] {
         assert_eq!(decimal(cell).as_deref(), Ok("1234.5"), "{cell}");
     }
-    assert_eq!(["1.000.000", "20.0", "0,125"].map(|cell| decimal(cell).unwrap()), ["1000000", "20", "0.125"]);
+    assert_eq!(
+        ["1.000.000", "20.0", "0,125"].map(|cell| decimal(cell).unwrap()),
+        ["1000000", "20", "0.125"]
+    );
     assert_eq!(["1.000", "12,500 €"].map(decimal), [const { Err(InvalidDecimal::Ambiguous) }; 2]);
     assert_eq!(["1.2.3", "-5", "x"].map(decimal), [const { Err(InvalidDecimal::Malformed) }; 3]);
 }

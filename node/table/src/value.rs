@@ -12,9 +12,11 @@ pub enum InvalidDecimal {
     Malformed,
 }
 
-const YES: &str = "true t yes y 1 -1 x on wahr ja vrai oui verdadero si sí vero verdadeiro sim waar истина да";
+const YES: &str =
+    "true t yes y 1 -1 x on wahr ja vrai oui verdadero si sí vero verdadeiro sim waar истина да";
 const NO: &str = "false f no n 0 off falsch nein faux non falso não onwaar nee ложь нет";
-const TOTAL: &str = "total totals totale totaal subtotal sum summe gesamt gesamtsumme grand average итого";
+const TOTAL: &str =
+    "total totals totale totaal subtotal sum summe gesamt gesamtsumme grand average итого";
 
 /// Parses a truth value such as `TRUE`, `no` or `1`.
 #[must_use]
@@ -75,7 +77,8 @@ pub fn decimal(cell: &str) -> Result<String, InvalidDecimal> {
     if !is_regular || !is_digits || (whole.is_empty() && fraction.is_empty()) {
         return Err(InvalidDecimal::Malformed);
     }
-    let whole = Some(whole.trim_start_matches('0')).filter(|whole| !whole.is_empty()).unwrap_or("0");
+    let whole =
+        Some(whole.trim_start_matches('0')).filter(|whole| !whole.is_empty()).unwrap_or("0");
     Ok(match fraction.trim_end_matches('0') {
         "" => whole.to_owned(),
         fraction => format!("{whole}.{fraction}"),

@@ -177,6 +177,7 @@ impl<'a> From<&'a CallSummary> for SearchedCall<'a> {
     fn from(summary: &'a CallSummary) -> Self {
         Self {
             numbers: [summary.from.as_str(), summary.to.as_str()],
+            dialed: None,
             hides_caller: summary.hides_caller,
             trunk_in: summary.trunk.as_ref(),
             trunks_out: Vec::new(),

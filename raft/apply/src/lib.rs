@@ -61,8 +61,8 @@ mod slots;
 mod standalone;
 mod streams;
 mod tenant;
-mod user_import;
 mod trunk_registration;
+mod user_import;
 
 pub mod memory;
 #[cfg(test)]

@@ -2,7 +2,8 @@
 
 use holdline_limit::LimitState;
 use holdline_model::user_import::{
-    ImportedUser, MAX_CHUNK_USERS, MAX_USER_IMPORTS, Md5Domain, UserChunk, UserImport, UserImportCommand,
+    ImportedUser, MAX_CHUNK_USERS, MAX_USER_IMPORTS, Md5Domain, UserChunk, UserImport,
+    UserImportCommand,
 };
 use holdline_model::{Millis, PutUser, Rejection, Reply, limits};
 
@@ -19,7 +20,9 @@ pub(crate) fn apply<S: LimitState>(
             let new = UserImport { change, chunks, staged: 0, moved: 0, added: 0, touched_at: at };
             stage(state, new, index, chunk)?
         }
-        UserImportCommand::Move { change, index, at } => move_chunk(state, position, change, index, at)?,
+        UserImportCommand::Move { change, index, at } => {
+            move_chunk(state, position, change, index, at)?
+        }
         UserImportCommand::Discard { change } => Ok(discard(state, change)?),
     };
     Ok(outcome.map(|()| Reply::At(position.index)))
@@ -44,7 +47,11 @@ fn stage<S: LimitState>(
     let waiting: usize = others.clone().map(|other| (other.chunks - other.moved) as usize).sum();
     let checked = check_limit(chunk.0.len(), MAX_CHUNK_USERS, "users in a chunk")
         .and(check_limit(others.count() + 1, MAX_USER_IMPORTS, "unfinished imports of users"))
-        .and(check_limit(waiting + import.chunks as usize, MAX_CHUNKS, "chunks of unfinished imports"));
+        .and(check_limit(
+            waiting + import.chunks as usize,
+            MAX_CHUNKS,
+            "chunks of unfinished imports",
+        ));
     if checked.is_ok() {
         import.staged += 1;
         import.added += chunk.0.iter().filter(|user| !user.replace).count() as u64;
@@ -63,14 +70,19 @@ fn move_chunk<S: LimitState>(
     at: Millis,
 ) -> Result<Result<(), Rejection>, S::Error> {
     let import: Option<UserImport> = state.keyed(&change.to_be_bytes())?;
-    let Some(import) = import.filter(|import| import.staged == import.chunks && index <= import.moved) else {
+    let Some(import) =
+        import.filter(|import| import.staged == import.chunks && index <= import.moved)
+    else {
         return Ok(Err(Rejection::UsersNotStaged));
     };
     if index < import.moved || index == import.chunks {
         return Ok(Ok(()));
     }
     if index == 0 && state.registrar_totals()?.users + import.added > limits::MAX_USERS {
-        return Ok(Err(Rejection::RegistrarFull { what: "users".to_owned(), limit: limits::MAX_USERS }));
+        return Ok(Err(Rejection::RegistrarFull {
+            what: "users".to_owned(),
+            limit: limits::MAX_USERS,
+        }));
     }
     let key = UserChunk::key(change, index);
     let users = state.keyed::<UserChunk>(&key)?.map(|chunk| chunk.0).unwrap_or_default();
@@ -83,7 +95,10 @@ fn move_chunk<S: LimitState>(
         let _outcome = registrar::put_user(state, position, &PutUser { record, replace })?;
     }
     state.delete_keyed::<UserChunk>(&key)?;
-    state.put_keyed(&change.to_be_bytes(), &UserImport { moved: index + 1, touched_at: at, ..import })?;
+    state.put_keyed(
+        &change.to_be_bytes(),
+        &UserImport { moved: index + 1, touched_at: at, ..import },
+    )?;
     Ok(Ok(()))
 }
 

@@ -19,7 +19,7 @@ pub(crate) fn suspensions(
 ) -> Result<Vec<AccessCommand>, StateError> {
     select(backup, |_, token: ApiToken| {
         let replaces = Some(token.digest);
-        Ok((!token.has_expired(at)).then(|| AccessCommand::PutToken {
+        Ok((!token.has_expired(at)).then_some(AccessCommand::PutToken {
             token: ApiToken { expires_at: Some(at), ..token },
             replaces,
         }))

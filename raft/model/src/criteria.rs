@@ -52,7 +52,9 @@ impl CallCriteria {
     /// Returns whether a pattern matches a number as it was dialed, which may be matched.
     #[must_use]
     pub fn is_dialed(&self, pattern: &NumberPattern, dialed: Option<DialedAs<'_>>) -> bool {
-        dialed.is_some_and(|(number, is_known)| (is_known || !self.is_for_tenant) && pattern.matches(number))
+        dialed.is_some_and(|(number, is_known)| {
+            (is_known || !self.is_for_tenant) && pattern.matches(number)
+        })
     }
 
     /// Returns whether every call matches.
@@ -89,10 +91,10 @@ impl CallCriteria {
             call.into();
         let numbers = &numbers[usize::from(hides_caller && self.is_for_tenant)..];
         let uses = |trunk| trunk_in == Some(trunk) || trunks_out.contains(&trunk);
-        self.number
-            .as_ref()
-            .is_none_or(|number| numbers.iter().any(|candidate| number.matches(candidate)) || self.is_dialed(number, dialed))
-            && self.trunk.as_ref().is_none_or(uses)
+        self.number.as_ref().is_none_or(|number| {
+            numbers.iter().any(|candidate| number.matches(candidate))
+                || self.is_dialed(number, dialed)
+        }) && self.trunk.as_ref().is_none_or(uses)
             && self.status.is_none_or(|wanted| status.is_some_and(|status| wanted.matches(status)))
             && self
                 .address

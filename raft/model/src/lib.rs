@@ -42,15 +42,15 @@ mod standalone;
 mod state;
 pub mod stream;
 pub mod tenant;
-pub mod user_import;
 mod url;
+pub mod user_import;
 mod wait;
 
 pub use aor::{Aor, InvalidAor};
 pub use bounded::{bounded, bounded_number};
 pub use calendar::Calendar;
 pub use command::*;
-pub use criteria::{CallCriteria, InvalidStatusPattern, SearchedCall, StatusPattern};
+pub use criteria::{CallCriteria, DialedAs, InvalidStatusPattern, SearchedCall, StatusPattern};
 pub use holdline_types::{
     CallId, CallIdentifier, CallIdentifiers, CallKey, CdrId, CertificatePolicy, CertifiedNode,
     Cidr, ClockReading, ClusterId, Currency, DialedNumber, Epoch, Flow, Format, GroupId,

@@ -1,11 +1,11 @@
 //! The `files` scenario: the time of large imports and exports, through the CLI.
 
 use std::fs;
-use std::time::Instant;
 
 use anyhow::{Result, ensure};
 use holdline_cluster_tests::cluster::ClusterOptions;
 use serde_json::json;
+use tokio::time::Instant;
 
 use super::Recorder;
 use super::billing::cli;
@@ -17,13 +17,27 @@ use crate::system::SystemKind;
 pub(super) async fn run(args: &Args, recorder: &mut Recorder<'_>) -> Result<()> {
     let options = ClusterOptions { overload: false, ..args.cluster() };
     let load = args.load(60, 5);
-    let shrink: u64 = args.value(None, 1, 20);
+    let shrink = u64::from(args.value(None, 1, 20));
     // The modulus is prime, so no number repeats.
-    let scattered = |count: u64| (0..count / shrink).map(|row| 490_000_000 + row * 7_919 % 9_999_991);
+    let scattered =
+        |count: u64| (0..count / shrink).map(|row| 490_000_000 + row * 7_919 % 9_999_991);
     let files: [(&str, String); 4] = [
-        ("numbers.csv", scattered(500_000).map(|digits| format!("+{digits}123,,trunk:sipp-callee\n")).collect()),
-        ("users.csv", scattered(5_000).map(|digits| format!("{digits}@bench.test,password-{digits}\n")).collect()),
-        ("deck.csv", scattered(1_000_000).map(|digits| format!("{digits},0.0{},6/6\n", 100 + digits % 900)).collect()),
+        (
+            "numbers.csv",
+            scattered(500_000).map(|digits| format!("+{digits}123,,trunk:sipp-callee\n")).collect(),
+        ),
+        (
+            "users.csv",
+            scattered(5_000)
+                .map(|digits| format!("{digits}@bench.test,password-{digits}\n"))
+                .collect(),
+        ),
+        (
+            "deck.csv",
+            scattered(1_000_000)
+                .map(|digits| format!("{digits},0.0{},6/6\n", 100 + digits % 900))
+                .collect(),
+        ),
         ("change.csv", "prefix,rate\n490000000,0.0123\n".to_owned()),
     ];
     for _ in 0..args.value(args.runs, 3, 1) {

@@ -132,7 +132,10 @@ async fn close_the_month(tab: &mut Browser, cluster: &Cluster) {
     let totals = tab.download("Download CSV", &file("MONTH-by-tenant.csv")).await;
     assert!(totals.starts_with("tenant,answered,") && totals.contains(",0.1800,"), "{totals}");
     let statement = tab.download("Statement", &file("caller-MONTH.csv")).await;
-    assert!(statement.starts_with(api::STATEMENT_HEADER) && statement.contains(",0.0600,EUR"), "{statement}");
+    assert!(
+        statement.starts_with(api::STATEMENT_HEADER) && statement.contains(",0.0600,EUR"),
+        "{statement}"
+    );
 }
 
 async fn edit_a_price(tab: &mut Browser, cluster: &Cluster) {

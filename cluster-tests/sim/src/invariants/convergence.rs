@@ -30,7 +30,10 @@ pub fn missing(hosts: &[Host], applied: u64) -> Option<String> {
         if !is_serving || local.slots_recovering > 0 || local.addresses_missing > 0 {
             return Some(format!("{} is not ready: {local:?}", host.id));
         }
-        if let Some(missing) = crate::decks::missing(host).or_else(|| crate::rows::missing(host)).or_else(|| crate::user_imports::partial(host)) {
+        if let Some(missing) = crate::decks::missing(host)
+            .or_else(|| crate::rows::missing(host))
+            .or_else(|| crate::user_imports::partial(host))
+        {
             return Some(missing);
         }
         let away = started

@@ -75,7 +75,7 @@ pub(super) fn check_content_type(request: &Request) -> Result<(), Problem> {
             let essence = essence.unwrap_or_default().trim().to_ascii_lowercase();
             essence == expected
                 || (is_prompt && essence.starts_with("audio/"))
-                || (is_tenants && essence == "application/toml")
+                || (path == holdline_api::import_tenants::PATH && essence == "application/toml")
                 || essence == "application/merge-patch+json"
                 || (has_token && !has_body)
         }

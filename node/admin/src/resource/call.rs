@@ -259,9 +259,11 @@ impl CallScan {
                     && self.criteria.has_call_id(id, &caller, &callee, decision.as_ref())
         };
         let meets_criteria = || match foreign {
-            Some(program) => self
-                .criteria
-                .matches(SearchedCall { numbers: [&program.from, &program.to], dialed: None, ..call.into() }),
+            Some(program) => self.criteria.matches(SearchedCall {
+                numbers: [&program.from, &program.to],
+                dialed: None,
+                ..call.into()
+            }),
             None => self.criteria.matches(call),
         };
         is_in_state

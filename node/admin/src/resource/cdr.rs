@@ -17,7 +17,8 @@ use futures::stream;
 use holdline_api::kind::BadRequest;
 use holdline_api::{
     CSV_HEADER, CdrApi, CdrPageView, CdrView, CdrsQuery, ExportFormat, ExportQuery, InterimQuery,
-    LOST_HEADER, LostCdrsView, NEXT_CURSOR_HEADER, PageView, Problem, RESTORED_HEADER, Raw, Reply, STATEMENT_HEADER,
+    LOST_HEADER, LostCdrsView, NEXT_CURSOR_HEADER, PageView, Problem, RESTORED_HEADER, Raw, Reply,
+    STATEMENT_HEADER,
 };
 use holdline_control::{ClusterApiError, Control};
 use holdline_delivery::Cursors;
@@ -304,7 +305,8 @@ impl CdrExport {
         let Page { mut items, next } = self.replica.cdrs(&self.search).await?;
         let filter = self.cursors.follow_renames(&self.filter)?;
         let is_listed = |cdr: &Cdr| {
-            self.format != ExportFormat::Statement || (cdr.answered_at.is_some() && cdr.details.kind != Some(TransferKind::Surplus))
+            self.format != ExportFormat::Statement
+                || (cdr.answered_at.is_some() && cdr.details.kind != Some(TransferKind::Surplus))
         };
         items.retain(|cdr| filter.matches(cdr) && is_listed(cdr));
         // The page may have skipped a range that the header does not name. The client resumes, and

@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use holdline_api::kind::InvalidFile;
-use holdline_api::{CallDifferenceView, CompareQuery, ComparedRowView, ComparedView, Problem, time};
+use holdline_api::{
+    CallDifferenceView, CompareQuery, ComparedRowView, ComparedView, Problem, time,
+};
 use holdline_call::{RouteExplanation, TestedCall};
 use holdline_deck::{DateReader, DeckZone};
 use holdline_model::tenant::DEFAULT_TENANT;
@@ -27,13 +29,25 @@ const CALLEE: &str = "received_callee callee dst dst_user called called_number c
 
 /// The other columns, each with its headings. The first that a file has is read.
 const OTHERS: [(&str, &str); 7] = [
-    ("start", "started_at start start_time starttime start_stamp callstart calldate call_date time_start connect_time date_time datetime time date"),
-    ("duration", "billsec billseconds talk_time sessiontime duration_ms seconds duration_s duration_sec duration_seconds duration"),
-    ("caller", "received_caller caller src src_user calling calling_number caller_id_number callerid caller_id src_prefix_in a_number cli from"),
+    (
+        "start",
+        "started_at start start_time starttime start_stamp callstart calldate call_date time_start connect_time date_time datetime time date",
+    ),
+    (
+        "duration",
+        "billsec billseconds talk_time sessiontime duration_ms seconds duration_s duration_sec duration_seconds duration",
+    ),
+    (
+        "caller",
+        "received_caller caller src src_user calling calling_number caller_id_number callerid caller_id src_prefix_in a_number cli from",
+    ),
     ("price", "price customer_price sessionbill debit charge charged amount cost"),
     ("tenant", "tenant customer accountcode account customer_name"),
     ("inbound trunk", "trunk_in inbound_trunk ingress_trunk"),
-    ("outbound trunk", "trunk_out outbound_trunk egress_trunk carrier vendor provider trunk gateway"),
+    (
+        "outbound trunk",
+        "trunk_out outbound_trunk egress_trunk carrier vendor provider trunk gateway",
+    ),
 ];
 
 /// A row of the file.
@@ -66,11 +80,18 @@ struct RowReader<'a> {
     query: &'a CompareQuery,
 }
 
-pub(super) async fn compare(replica: &Replica, routes: &RouteTests, config: Arc<ActiveConfig>, query: CompareQuery, file: Vec<u8>) -> Result<ComparedView, Problem> {
+pub(super) async fn compare(
+    replica: &Replica,
+    routes: &RouteTests,
+    config: Arc<ActiveConfig>,
+    query: CompareQuery,
+    file: Vec<u8>,
+) -> Result<ComparedView, Problem> {
     let zone: DeckZone = params::billing_days(replica)?.zone.parse().unwrap_or_default();
     let known = Arc::clone(&config);
     let file = replica.run_low_priority(move |_| read(&file, zone, &known, &query)).await?;
-    let CdrFile { calls, understood, precision } = file.map_err(|detail| InvalidFile::problem(detail, "see docs/how-to/check-prices.md"))?;
+    let CdrFile { calls, understood, precision } =
+        file.map_err(|detail| InvalidFile::problem(detail, "see docs/how-to/check-prices.md"))?;
     let count = calls.len();
     let mut rows = BTreeMap::<Name, ComparedRowView>::new();
     let mut differences = Vec::new();
@@ -83,8 +104,14 @@ pub(super) async fn compare(replica: &Replica, routes: &RouteTests, config: Arc<
             let (row, difference) = call.judged(&routes.routed(&call.tested(), &config), precision);
             (call, row, difference)
         };
-        for (call, own, difference) in replica.run_low_priority(move |_| batch.into_iter().map(judge).collect::<Vec<_>>()).await? {
-            let row = rows.entry(call.tenant.clone()).or_insert_with(|| ComparedRowView { tenant: call.tenant.clone(), ..ComparedRowView::default() });
+        for (call, own, difference) in replica
+            .run_low_priority(move |_| batch.into_iter().map(judge).collect::<Vec<_>>())
+            .await?
+        {
+            let row = rows.entry(call.tenant.clone()).or_insert_with(|| ComparedRowView {
+                tenant: call.tenant.clone(),
+                ..ComparedRowView::default()
+            });
             row.calls += 1;
             row.rejected += own.rejected;
             row.rerouted += own.rerouted;
@@ -92,17 +119,34 @@ pub(super) async fn compare(replica: &Replica, routes: &RouteTests, config: Arc<
             row.price += own.price;
             row.new_price += own.new_price;
             if !difference.is_empty() && differences.len() < MAX_DIFFERENCES {
-                differences.push(CallDifferenceView { line: call.line, tenant: call.tenant, callee: call.callee.into(), difference });
+                differences.push(CallDifferenceView {
+                    line: call.line,
+                    tenant: call.tenant,
+                    callee: call.callee.into(),
+                    difference,
+                });
             }
         }
     }
     Ok(ComparedView { understood, rows: rows.into_values().collect(), differences })
 }
 
-fn read(file: &[u8], zone: DeckZone, config: &ActiveConfig, query: &CompareQuery) -> Result<CdrFile, String> {
+fn read(
+    file: &[u8],
+    zone: DeckZone,
+    config: &ActiveConfig,
+    query: &CompareQuery,
+) -> Result<CdrFile, String> {
     let failed = |error: TableError| error.to_string();
-    let is_heading = |key: &str| OTHERS.iter().map(|(_, all)| *all).chain([CALLEE]).any(|all| all.split(' ').any(|one| one == key));
-    let schema = Schema { key: CALLEE, is_heading: &is_heading, is_record: &|_| false, max_rows: MAX_ROWS };
+    let is_heading = |key: &str| {
+        OTHERS
+            .iter()
+            .map(|(_, all)| *all)
+            .chain([CALLEE])
+            .any(|all| all.split(' ').any(|one| one == key))
+    };
+    let schema =
+        Schema { key: CALLEE, is_heading: &is_heading, is_record: &|_| false, max_rows: MAX_ROWS };
     let table = Table::open(file, &schema).map_err(|error| match error {
         TableError::NoColumn(_) => failed(TableError::NoColumn("callee")),
         other => failed(other),
@@ -124,7 +168,9 @@ fn read(file: &[u8], zone: DeckZone, config: &ActiveConfig, query: &CompareQuery
     while let Some(row) = records.next_row().map_err(failed)? {
         dates.observe(row.cell(start));
         let decimals = columns[3].and_then(|index| row.cell(index).rsplit_once(['.', ',']));
-        places = decimals.map_or(0, |(_, digits)| digits.bytes().take_while(u8::is_ascii_digit).count()).clamp(places, 12);
+        places = decimals
+            .map_or(0, |(_, digits)| digits.bytes().take_while(u8::is_ascii_digit).count())
+            .clamp(places, 12);
     }
     let reader = RowReader { table: &table, callee, columns, dates, config, query };
     let mut records = table.records(&all);
@@ -134,21 +180,39 @@ fn read(file: &[u8], zone: DeckZone, config: &ActiveConfig, query: &CompareQuery
     }
     let mut understood = records.into_notes();
     understood.extend([named.join(", "), format!("times without a zone are in {zone}")]);
-    understood.extend(calls.iter().take(PREVIEW_ROWS).map(|ForeignCall { line, at, duration_ms, caller, callee, price, tenant, .. }| {
-        let price = price.map(|price| format!(" for {price}")).unwrap_or_default();
-        format!("line {line}: at {}, {caller} of tenant {tenant} called {callee}, {} s{price}", time::format(*at), duration_ms.div_ceil(1_000))
-    }));
+    understood.extend(calls.iter().take(PREVIEW_ROWS).map(
+        |ForeignCall { line, at, duration_ms, caller, callee, price, tenant, .. }| {
+            let price = price.map(|price| format!(" for {price}")).unwrap_or_default();
+            format!(
+                "line {line}: at {}, {caller} of tenant {tenant} called {callee}, {} s{price}",
+                time::format(*at),
+                duration_ms.div_ceil(1_000)
+            )
+        },
+    ));
     let precision = Money(Money::ONE.0 / 10_i128.pow(places as u32));
-    if calls.is_empty() { Err("the file has no calls".to_owned()) } else { Ok(CdrFile { calls, understood, precision }) }
+    if calls.is_empty() {
+        Err("the file has no calls".to_owned())
+    } else {
+        Ok(CdrFile { calls, understood, precision })
+    }
 }
 
 impl RowReader<'_> {
     fn call(&self, row: &SheetRow) -> Result<ForeignCall, String> {
-        let [start, duration, caller, price, tenant, trunk_in, trunk_out] = self.columns.map(|index| {
-            index.map(|index| (index, row.cell(index))).filter(|(_, cell)| !matches!(*cell, "" | "NULL" | "\\N"))
-        });
+        let [start, duration, caller, price, tenant, trunk_in, trunk_out] =
+            self.columns.map(|index| {
+                index
+                    .map(|index| (index, row.cell(index)))
+                    .filter(|(_, cell)| !matches!(*cell, "" | "NULL" | "\\N"))
+            });
         let invalid = |index: usize, cause: &str| {
-            format!("line {}, column {:?}: {:?}: {cause}", row.line, self.table.heading(index), shortened(row.cell(index)))
+            format!(
+                "line {}, column {:?}: {:?}: {cause}",
+                row.line,
+                self.table.heading(index),
+                shortened(row.cell(index))
+            )
         };
         let amount = |(index, cell): (usize, &str)| {
             let number = cell.trim_matches(['€', '$', '£', ' ']).replace(',', ".");
@@ -156,26 +220,48 @@ impl RowReader<'_> {
             exact.map_err(|_| invalid(index, "not a number of 0 or more"))
         };
         let at = start.and_then(|(_, cell)| self.dates.read(cell));
-        let at = at.ok_or_else(|| invalid(self.columns[0].unwrap_or(0), "not a time, or day and month could be swapped: write it as 2026-12-01 08:00:00"))?;
+        let at = at.ok_or_else(|| {
+            invalid(
+                self.columns[0].unwrap_or(0),
+                "not a time, or day and month could be swapped: write it as 2026-12-01 08:00:00",
+            )
+        })?;
         let duration_ms = match duration {
             Some((index, cell)) => {
                 let per_unit = if self.table.keys()[index].ends_with("_ms") { 1 } else { 1_000 };
                 let parts = cell.split(':').map(|part| amount((index, part)));
-                let units = parts.collect::<Result<Vec<_>, _>>()?.into_iter().fold(0_i128, |sum, part| sum.saturating_mul(60).saturating_add(part.0));
-                u32::try_from(units.saturating_mul(per_unit) / Money::ONE.0).map_err(|_| invalid(index, "too long for a call"))?.into()
+                let units = parts
+                    .collect::<Result<Vec<_>, _>>()?
+                    .into_iter()
+                    .fold(0_i128, |sum, part| sum.saturating_mul(60).saturating_add(part.0));
+                u32::try_from(units.saturating_mul(per_unit) / Money::ONE.0)
+                    .map_err(|_| invalid(index, "too long for a call"))?
+                    .into()
             }
             None => 0,
         };
         let callee = row.cell(self.callee);
         if is_scientific(callee) || uri(callee).is_err() {
-            return Err(invalid(self.callee, "not a number; if a spreadsheet has rounded it, export the file again"));
+            return Err(invalid(
+                self.callee,
+                "not a number; if a spreadsheet has rounded it, export the file again",
+            ));
         }
         // `"Alice" <1001>` is how several switches write a caller.
-        let caller = caller.map_or("", |(_, cell)| cell.rsplit('<').next().unwrap_or(cell).trim_end_matches('>'));
+        let caller = caller
+            .map_or("", |(_, cell)| cell.rsplit('<').next().unwrap_or(cell).trim_end_matches('>'));
         let fallback = self.query.trunk_in.as_deref().filter(|_| tenant.is_none());
-        let trunk_in = trunk_in.map(|(_, name)| name).or(fallback).filter(|name| *name != holdline_call::USERS).map(|name| Name::from(shortened(name)));
-        let of_trunk = trunk_in.as_ref().and_then(|name| self.config.routing.trunk(name)).map(|trunk| trunk.tenant.clone());
-        let named = tenant.map(|(_, name)| name).or(self.query.tenant.as_deref()).unwrap_or(DEFAULT_TENANT);
+        let trunk_in = trunk_in
+            .map(|(_, name)| name)
+            .or(fallback)
+            .filter(|name| *name != holdline_call::USERS)
+            .map(|name| Name::from(shortened(name)));
+        let of_trunk = trunk_in
+            .as_ref()
+            .and_then(|name| self.config.routing.trunk(name))
+            .map(|trunk| trunk.tenant.clone());
+        let named =
+            tenant.map(|(_, name)| name).or(self.query.tenant.as_deref()).unwrap_or(DEFAULT_TENANT);
         Ok(ForeignCall {
             line: row.line,
             at,
@@ -183,7 +269,9 @@ impl RowReader<'_> {
             caller: shortened(caller).into(),
             callee: shortened(callee).into(),
             price: price.map(amount).transpose()?,
-            tenant: of_trunk.filter(|tenant| !tenant.is_empty()).unwrap_or_else(|| shortened(named).into()),
+            tenant: of_trunk
+                .filter(|tenant| !tenant.is_empty())
+                .unwrap_or_else(|| shortened(named).into()),
             trunk_in,
             trunk_out: trunk_out.map(|(_, name)| shortened(name).into()),
         })
@@ -192,7 +280,9 @@ impl RowReader<'_> {
 
 impl ForeignCall {
     fn tested(&self) -> TestedCall {
-        let from = Some(&self.caller).filter(|caller| !caller.is_empty()).and_then(|caller| uri(caller).ok());
+        let from = Some(&self.caller)
+            .filter(|caller| !caller.is_empty())
+            .and_then(|caller| uri(caller).ok());
         TestedCall {
             from: from.unwrap_or_else(|| "sip:anonymous@anonymous.invalid".to_owned()),
             is_past_caller: true,
@@ -207,14 +297,17 @@ impl ForeignCall {
 
     /// Returns the counts of this call alone, and its differences in words.
     fn judged(&self, found: &RouteExplanation, precision: Money) -> (ComparedRowView, String) {
-        let mut row = ComparedRowView { price: self.price.unwrap_or_default(), ..ComparedRowView::default() };
+        let mut row =
+            ComparedRowView { price: self.price.unwrap_or_default(), ..ComparedRowView::default() };
         if let Some(cause) = &found.rejection {
             row.rejected = 1;
             return (row, format!("rejected with {}: {}", cause.status, cause.text));
         }
         let mut differences = Vec::new();
         let first = found.targets.first().map(|(target, _)| &target.trunk);
-        if let Some((was, is)) = self.trunk_out.as_ref().zip(first).filter(|(was, is)| !was.eq_ignore_ascii_case(is)) {
+        if let Some((was, is)) =
+            self.trunk_out.as_ref().zip(first).filter(|(was, is)| !was.eq_ignore_ascii_case(is))
+        {
             row.rerouted = 1;
             differences.push(format!("goes to {is}, not {was}"));
         }
@@ -224,7 +317,10 @@ impl ForeignCall {
             row.repriced = 1;
             let why = rate.map_or("it has no rate".to_owned(), |rate| {
                 let terms = rate.terms;
-                format!("deck {} has +{} at {}, billed {}/{}", rate.deck, rate.prefix, terms.per_minute, terms.minimum_s, terms.increment_s)
+                format!(
+                    "deck {} has +{} at {}, billed {}/{}",
+                    rate.deck, rate.prefix, terms.per_minute, terms.minimum_s, terms.increment_s
+                )
             });
             differences.push(format!("costs {}, not {was}: {why}", row.new_price));
         }

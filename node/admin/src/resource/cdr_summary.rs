@@ -47,8 +47,10 @@ impl CdrSummaryApi<Context> for CdrSummaries {
         if has_carrier {
             let routing = Arc::clone(&self.config.borrow().routing);
             // A trunk that has been removed may have been a carrier.
-            let is_customer = |name: &Name| routing.trunk(name).is_some() && !routing.is_carrier(name);
-            summary.join_carriers(|name| name.as_str() != holdline_call::USERS && !is_customer(name));
+            let is_customer =
+                |name: &Name| routing.trunk(name).is_some() && !routing.is_carrier(name);
+            summary
+                .join_carriers(|name| name.as_str() != holdline_call::USERS && !is_customer(name));
         }
         let retention = self.replica.state.cdr_retention();
         if let Some(gap_start) = summary.gaps.first().map(|gap| gap.start)
@@ -73,7 +75,11 @@ impl CdrSummaryApi<Context> for CdrSummaries {
 
 impl CdrSummaries {
     pub(super) fn new(control: &Control) -> Self {
-        Self { config: control.switch.config.clone(), replica: control.replica.clone(), stats: Arc::clone(&control.switch.stats) }
+        Self {
+            config: control.switch.config.clone(),
+            replica: control.replica.clone(),
+            stats: Arc::clone(&control.switch.stats),
+        }
     }
 
     /// Adds the CDRs of the periods that no rollup covers. Dropping the future stops the work after

@@ -10,13 +10,14 @@ use futures::{StreamExt as _, stream};
 use holdline_api::kind::{BadRequest, ConfigChanged, InvalidDeck, NotFound};
 use holdline_api::{
     ConfigChangedView, ConfigQuery, DeckApi, DeckChangedView, DeckExportQuery, DeckMarkupBody,
-    DeckPriceBody, DeckRowView, DeckRowsQuery, DeckQuery, DeckRateView, DeckVersionView, DeckView, PageView, Problem, RateQuery, RatedCall,
-    Raw, Reply, parse_query, time,
+    DeckPriceBody, DeckQuery, DeckRateView, DeckRowView, DeckRowsQuery, DeckVersionView, DeckView,
+    PageView, Problem, RateQuery, RatedCall, Raw, Reply, parse_query, time,
 };
 use holdline_config::{ConfigEdit, ConfigSection, NewConfig, ResourceChange};
 use holdline_control::{ActiveDeck, Configuration, Control, DeckUpload, Decks, ImportedRates};
 use holdline_deck::{
-    DeckLayout, DialPrefix, Headings, ImportError, Jurisdiction, MAX_FILE_BYTES, Markup, RateChanges, RateStatus, RateTable, SpecialPrice,
+    DeckLayout, DialPrefix, Headings, ImportError, Jurisdiction, MAX_FILE_BYTES, Markup,
+    RateChanges, RateStatus, RateTable, SpecialPrice,
 };
 use holdline_model::Name;
 use holdline_model::deck::{KEPT_RATES, RatesId, StoredRates};
@@ -108,7 +109,14 @@ impl DeckApi<Context> for RateDecks {
             known.map(|deck| (deck.config.layout, deck.table)).unwrap_or_default();
         saved.sheet.take_if(|_| is_merge);
         saved.increment.take_if(|_| is_merge);
-        let upload = DeckUpload { file, layout: layout.or(saved), before, stored_as: base, is_merge, now: active.now };
+        let upload = DeckUpload {
+            file,
+            layout: layout.or(saved),
+            before,
+            stored_as: base,
+            is_merge,
+            now: active.now,
+        };
         let rates = self.decks.import(upload).await?.map_err(invalid)?;
         if !rates.report.doubts.is_empty() {
             return Err(invalid(ImportError::Doubts(rates.report.doubts)));
@@ -117,7 +125,9 @@ impl DeckApi<Context> for RateDecks {
         let change = if is_new { ResourceChange::Put(keys) } else { ResourceChange::Set(keys) };
         let config = self.activate(request, &name, change, &rates, base).await?;
         let prices = match base {
-            Some(_) => Some(deck_changes::describe(&self.replica, &name, &rates, is_dry_run).await?),
+            Some(_) => {
+                Some(deck_changes::describe(&self.replica, &name, &rates, is_dry_run).await?)
+            }
             None => None,
         };
         let version = config.version;
@@ -137,35 +147,66 @@ impl DeckApi<Context> for RateDecks {
         let _turn = self.imports.turn().await;
         let active = self.decks.active().await?;
         let ActiveDeck { config, table } = find(active.decks.clone(), &name)?;
-        let active_base = config.base.as_ref().and_then(|base| find(active.decks, base).ok()).map(|deck| deck.table);
+        let active_base = config
+            .base
+            .as_ref()
+            .and_then(|base| find(active.decks, base).ok())
+            .map(|deck| deck.table);
         if config.base.is_some() {
-            let usual = active_base.and_then(|base| base.lookup(prefix, active.now).map(|rate| rate.tariff.status));
-            if usual == Some(RateStatus::Blocked) && price.is_some_and(|price| price.per_minute.is_some()) {
-                let detail = format!("the base of deck \"{name}\" blocks +{prefix}, and a special price cannot open it");
+            let usual = active_base
+                .and_then(|base| base.lookup(prefix, active.now).map(|rate| rate.tariff.status));
+            if usual == Some(RateStatus::Blocked)
+                && price.is_some_and(|price| price.per_minute.is_some())
+            {
+                let detail = format!(
+                    "the base of deck \"{name}\" blocks +{prefix}, and a special price cannot open it"
+                );
                 return Err(BadRequest::problem(detail, "set the price in the base"));
             }
             let own = config.markups.last().map_or(&[][..], |markup| &markup.prices);
             let others = own.iter().copied().filter(|(other, _)| *other != prefix);
-            let keys = BTreeMap::from([("prices".to_owned(), special_prices(others.chain(price.map(|price| (prefix, price)))))]);
+            let keys = BTreeMap::from([(
+                "prices".to_owned(),
+                special_prices(others.chain(price.map(|price| (prefix, price)))),
+            )]);
             let mut request = request;
             request.expect_by_default(active.version);
             return request.make(edit(name, ResourceChange::Set(keys))).await;
         }
         let layout = DeckLayout { currency: config.layout.currency, ..DeckLayout::default() };
         let file = SpecialPrice::file(prefix, price).into_bytes();
-        let upload = DeckUpload { file, layout, before: table, stored_as: config.rates, is_merge: true, now: active.now };
+        let upload = DeckUpload {
+            file,
+            layout,
+            before: table,
+            stored_as: config.rates,
+            is_merge: true,
+            now: active.now,
+        };
         let rates = self.decks.import(upload).await?.map_err(invalid)?;
         let keys = BTreeMap::from([("rates".to_owned(), Some(rates.id.to_string().into()))]);
-        let mut changed = self.activate(request, &name, ResourceChange::Set(keys), &rates, config.rates).await?;
+        let mut changed =
+            self.activate(request, &name, ResourceChange::Set(keys), &rates, config.rates).await?;
         if !changed.changes.is_empty() {
-            changed.changes.extend(rates.report.preview.iter().filter_map(|line| Some(line.split_once(": ")?.1.to_owned())));
+            changed.changes.extend(
+                rates
+                    .report
+                    .preview
+                    .iter()
+                    .filter_map(|line| Some(line.split_once(": ")?.1.to_owned())),
+            );
         }
         changed.warnings.extend(rates.report.warnings);
         let version = changed.version;
         Ok(Reply::new(changed).etag(version))
     }
 
-    async fn list_deck_rates(&self, _: &Context, name: String, query: DeckRowsQuery) -> Result<PageView<DeckRowView>, Problem> {
+    async fn list_deck_rates(
+        &self,
+        _: &Context,
+        name: String,
+        query: DeckRowsQuery,
+    ) -> Result<PageView<DeckRowView>, Problem> {
         let ActiveDeck { config, table } = find(self.decks.active().await?.decks, &name)?;
         let first = query.cursor.map_or(Ok(0), |text| parse("cursor", &text, "100"))?;
         let limit = params::limit(query.limit)?;
@@ -174,7 +215,11 @@ impl DeckApi<Context> for RateDecks {
             let own = config.markups.last().map_or(&[][..], |markup| &markup.prices);
             let is_special = |prefix| own.iter().any(|(other, _)| *other == prefix);
             let mut found = table.search(query.search.as_deref().unwrap_or_default(), first);
-            let items = found.by_ref().take(limit).map(|(_, rate)| DeckRowView::new(&rate, is_special(rate.prefix))).collect();
+            let items = found
+                .by_ref()
+                .take(limit)
+                .map(|(_, rate)| DeckRowView::new(&rate, is_special(rate.prefix)))
+                .collect();
             PageView { items, next: found.next().map(|(position, _)| position.to_string()) }
         };
         Ok(self.replica.run(page).await?)
@@ -201,8 +246,12 @@ impl DeckApi<Context> for RateDecks {
         let keys = keys
             .into_iter()
             .filter_map(|(key, value)| Some((key.to_owned(), Some(toml::Value::String(value?)))));
-        let own = known.and_then(|mut deck| deck.markups.pop()).map(|markup| markup.prices).unwrap_or_default();
-        let prices = special_prices(own.into_iter()).map(|prices| ("prices".to_owned(), Some(prices)));
+        let own = known
+            .and_then(|mut deck| deck.markups.pop())
+            .map(|markup| markup.prices)
+            .unwrap_or_default();
+        let prices =
+            special_prices(own.into_iter()).map(|prices| ("prices".to_owned(), Some(prices)));
         let change = ResourceChange::Put(keys.chain(prices).collect());
         ChangeRequest::new(&self.configuration, context, query).make(edit(name, change)).await
     }
@@ -376,13 +425,19 @@ fn find(decks: Vec<ActiveDeck>, name: &str) -> Result<ActiveDeck, Problem> {
 }
 
 fn invalid(error: ImportError) -> Problem {
-    InvalidDeck::problem(error.to_string(), "nothing was changed; see docs/how-to/import-a-rate-deck.md")
+    InvalidDeck::problem(
+        error.to_string(),
+        "nothing was changed; see docs/how-to/import-a-rate-deck.md",
+    )
 }
 
 /// Returns the value of the key `prices`, unless there are none.
 fn special_prices(prices: impl Iterator<Item = (DialPrefix, SpecialPrice)>) -> Option<toml::Value> {
-    let named = |prefix: DialPrefix| if prefix == DialPrefix::default() { "*".to_owned() } else { prefix.to_string() };
-    let table: toml::Table = prices.map(|(prefix, price)| (named(prefix), price.to_string().into())).collect();
+    let named = |prefix: DialPrefix| {
+        if prefix == DialPrefix::default() { "*".to_owned() } else { prefix.to_string() }
+    };
+    let table: toml::Table =
+        prices.map(|(prefix, price)| (named(prefix), price.to_string().into())).collect();
     (!table.is_empty()).then(|| table.into())
 }
 
@@ -481,8 +536,15 @@ fn layout(query: &DeckQuery) -> Result<DeckLayout, Problem> {
         weekend: times("weekend", &query.weekend)?,
         origins,
         sheet: query.sheet.clone(),
-        ignore: query.ignore.as_ref().map(|text| serde_json::from_str(text).unwrap_or_else(|_| Headings::One(text.clone()))),
-        increment: query.increment.as_ref().map(|text| parse("increment", text, "60/1")).transpose()?,
+        ignore: query
+            .ignore
+            .as_ref()
+            .map(|text| serde_json::from_str(text).unwrap_or_else(|_| Headings::One(text.clone()))),
+        increment: query
+            .increment
+            .as_ref()
+            .map(|text| parse("increment", text, "60/1"))
+            .transpose()?,
         scale: query.scale.as_ref().map(|text| parse("scale", text, "0.01")).transpose()?,
         decimal: query.decimal.as_ref().map(|text| parse("decimal", text, "comma")).transpose()?,
     })
@@ -493,7 +555,9 @@ fn keys(query: DeckQuery, rates: &ImportedRates) -> BTreeMap<String, Option<toml
     let mut keys = toml::Table::try_from(&rates.report.layout).unwrap_or_default();
     // A sheet of changes often has other columns than the carrier's complete deck.
     if query.merge == Some(true) {
-        keys.retain(|key, _| !["columns", "sheet", "ignore", "increment", "scale", "decimal"].contains(&key));
+        keys.retain(|key, _| {
+            !["columns", "sheet", "ignore", "increment", "scale", "decimal"].contains(&key)
+        });
     }
     for (key, list) in [("trunks", &query.trunks), ("inbound_trunks", &query.inbound_trunks)] {
         let trunks = list.as_ref().map(|list| list.split_terminator(',').collect::<Vec<_>>());

@@ -39,16 +39,32 @@ struct Versions {
 }
 
 /// `has_calls` says whether to read the CDRs, which can take seconds.
-pub(super) async fn describe(replica: &Replica, deck: &str, rates: &ImportedRates, has_calls: bool) -> Result<PriceChangesView, ReplicaError> {
+pub(super) async fn describe(
+    replica: &Replica,
+    deck: &str,
+    rates: &ImportedRates,
+    has_calls: bool,
+) -> Result<PriceChangesView, ReplicaError> {
     let now = replica.clock.utc();
     let [old, new] = rates.parts.clone();
-    let versions = Versions { deck: deck.into(), old: Arc::clone(&rates.before), new: Arc::clone(&rates.table), at: new.last_start().max(now) };
-    let impact = if has_calls { Some(impact(replica, Arc::new(versions), now).await?) } else { None };
+    let versions = Versions {
+        deck: deck.into(),
+        old: Arc::clone(&rates.before),
+        new: Arc::clone(&rates.table),
+        at: new.last_start().max(now),
+    };
+    let impact =
+        if has_calls { Some(impact(replica, Arc::new(versions), now).await?) } else { None };
     let listed = move |_: &_| {
-        let felt = |prefix| impact.as_ref().map(|impact| impact.by_prefix.get(&prefix).copied().unwrap_or_default());
+        let felt = |prefix| {
+            impact.as_ref().map(|impact| impact.by_prefix.get(&prefix).copied().unwrap_or_default())
+        };
         let rank = |change: &PriceChange<'_>| {
             let (calls, difference) = felt(change.prefix).unwrap_or_default();
-            (Reverse((difference.0.abs(), calls, change.factor(), change.was.is_some())), change.prefix)
+            (
+                Reverse((difference.0.abs(), calls, change.factor(), change.was.is_some())),
+                change.prefix,
+            )
         };
         let mut first = BTreeMap::new();
         let mut count = 0;
@@ -67,7 +83,9 @@ pub(super) async fn describe(replica: &Replica, deck: &str, rates: &ImportedRate
             calls: felt(prefix).map(|(calls, _)| calls),
             difference: felt(prefix).map(|(_, difference)| difference),
         };
-        let sum = |impact: &Impact| impact.by_prefix.values().fold(Money::ZERO, |sum, (_, difference)| sum + *difference);
+        let sum = |impact: &Impact| {
+            impact.by_prefix.values().fold(Money::ZERO, |sum, (_, difference)| sum + *difference)
+        };
         PriceChangesView {
             count,
             items: first.into_values().map(view).collect(),
@@ -79,12 +97,21 @@ pub(super) async fn describe(replica: &Replica, deck: &str, rates: &ImportedRate
     replica.run_low_priority(listed).await
 }
 
-async fn impact(replica: &Replica, versions: Arc<Versions>, now: Millis) -> Result<Impact, ReplicaError> {
+async fn impact(
+    replica: &Replica,
+    versions: Arc<Versions>,
+    now: Millis,
+) -> Result<Impact, ReplicaError> {
     let mut impact = Impact::default();
     for day in 0..DAYS {
         replica.progress.set("pricing recent calls", day as usize, DAYS as usize);
         let ago = |days: u64| Some(Millis(now.0.saturating_sub(days * DAY_MS)));
-        let mut query = CdrQuery { ended_from: ago(day + 1), ended_before: ago(day).filter(|_| day > 0), limit: PAGE_CDRS, ..CdrQuery::default() };
+        let mut query = CdrQuery {
+            ended_from: ago(day + 1),
+            ended_before: ago(day).filter(|_| day > 0),
+            limit: PAGE_CDRS,
+            ..CdrQuery::default()
+        };
         for _ in 0..PAGES_PER_DAY {
             let page = replica.cdrs(&query).await?;
             query.after = page.next;
@@ -105,16 +132,25 @@ async fn impact(replica: &Replica, versions: Arc<Versions>, now: Millis) -> Resu
 
 impl Versions {
     fn add(&self, cdr: &Cdr, impact: &mut Impact) {
-        let sides = [(cdr.rating.cost_rate.as_deref(), cdr.rating.cost_ms()), (cdr.pricing().rate(), cdr.duration_ms)];
-        let own = sides.into_iter().find(|(rate, ms)| *ms > 0 && rate.is_some_and(|rate| rate.deck == self.deck));
+        let sides = [
+            (cdr.rating.cost_rate.as_deref(), cdr.rating.cost_ms()),
+            (cdr.pricing().rate(), cdr.duration_ms),
+        ];
+        let own = sides
+            .into_iter()
+            .find(|(rate, ms)| *ms > 0 && rate.is_some_and(|rate| rate.deck == self.deck));
         let (number, caller, _) = cdr.priced_numbers();
         let [number, caller] = [number, caller].map(Routing::number);
         let Some(((_, ms), digits)) = own.zip(DialPrefix::of_number(&number)) else { return };
         // Whole weeks later, a call has the same time band.
-        let later = |from: Millis| cdr.started_at.plus_ms(from.since(cdr.started_at).next_multiple_of(WEEK_MS));
+        let later = |from: Millis| {
+            cdr.started_at.plus_ms(from.since(cdr.started_at).next_multiple_of(WEEK_MS))
+        };
         let priced = |table: &RateTable, at| {
             let rate = table.lookup_from(&caller, digits, at);
-            let charge = |rate: DeckRate<'_>| (rate.prefix, rate.tariff.terms(Jurisdiction::of(&caller, &number)).charge(ms));
+            let charge = |rate: DeckRate<'_>| {
+                (rate.prefix, rate.tariff.terms(Jurisdiction::of(&caller, &number)).charge(ms))
+            };
             rate.filter(|rate| rate.tariff.status == RateStatus::Priced).map(charge)
         };
         impact.calls += 1;

@@ -82,7 +82,8 @@ pub(crate) fn routes(options: &AdminOptions, pools: &Pools) -> Vec<Route> {
     routes.extend(api::MemberApi::routes(member::Members::new(control)));
     routes.extend(api::NumberApi::routes(number::Numbers::new(control, imports.clone())));
     routes.extend(api::PrivacyApi::routes(privacy::Privacy::new(control)));
-    routes.extend(api::ProgressApi::routes(progress::NodeProgress(control.replica.progress.clone())));
+    routes
+        .extend(api::ProgressApi::routes(progress::NodeProgress(control.replica.progress.clone())));
     routes.extend(api::PromptApi::routes(prompt::Prompts::new(control)));
     routes.extend(api::ProtectionApi::routes(protection::NodeProtection::new(control)));
     let recordings = recording::Recordings::new(control, pools.downloads.clone());

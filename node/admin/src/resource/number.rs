@@ -104,7 +104,10 @@ impl NumberApi<Context> for Numbers {
         let read = self.replica.run_low_priority(move |_| NumberFile::read(&file, country));
         let file = read.await?.map_err(ClusterApiError::from)?;
         let understood = file.understood.clone();
-        Ok(NumbersChangedView { understood, ..self.change(caller, NumberChange::Import(file), query).await? })
+        Ok(NumbersChangedView {
+            understood,
+            ..self.change(caller, NumberChange::Import(file), query).await?
+        })
     }
 
     async fn export_numbers(
@@ -122,7 +125,12 @@ impl NumberApi<Context> for Numbers {
                 tokio::task::yield_now().await;
                 let page = &table.pages()[position].1;
                 let line = |entry: NumberEntry<'_>| {
-                    format!("{},{},{}\n", entry.range, entry.tenant, holdline_api::csv_field(&NumberTarget::join(&entry.targets)))
+                    format!(
+                        "{},{},{}\n",
+                        entry.range,
+                        entry.tenant,
+                        holdline_api::csv_field(&NumberTarget::join(&entry.targets))
+                    )
                 };
                 match &tenant {
                     Some(tenant) => page.of_tenant(tenant).map(line).collect::<String>(),
@@ -295,7 +303,14 @@ impl NumberUpdate<'_> {
                 return Err(ClusterApiError::ConfirmationRequired { effects, version: None });
             }
             let NumberCounts { added, changed, removed, unchanged } = counts;
-            let view = NumbersChangedView { added, changed, removed, unchanged, effects, understood: Vec::new() };
+            let view = NumbersChangedView {
+                added,
+                changed,
+                removed,
+                unchanged,
+                effects,
+                understood: Vec::new(),
+            };
             let Some(table) = table.filter(|_| !query.dry_run) else { return Ok(view) };
             self.stage(staged).await?;
             let activation = NumberActivation::new(self.id, &present, &table);

@@ -154,7 +154,11 @@ impl Prompts {
             return Err(guard::too_large(MAX_FORMAT_1_PROMPT_BYTES));
         }
         let Some(relay) = &self.relay else { return Ok(()) };
-        relay.decode(file.to_vec()).await.map(drop).map_err(|cause| invalid(format!("the file cannot be played: {cause}")))
+        relay
+            .decode(file.to_vec())
+            .await
+            .map(drop)
+            .map_err(|cause| invalid(format!("the file cannot be played: {cause}")))
     }
 
     async fn stored(

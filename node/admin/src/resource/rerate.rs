@@ -9,7 +9,8 @@ use std::sync::Arc;
 use axum::body::Body;
 use holdline_api::kind::{BadRequest, NotFound};
 use holdline_api::{
-    CompareQuery, ComparedView, MAX_CDR_FILE_BYTES, Problem, RerateApi, RerateBody, ReratedRowView, ReratedView, time,
+    CompareQuery, ComparedView, MAX_CDR_FILE_BYTES, Problem, RerateApi, RerateBody, ReratedRowView,
+    ReratedView, time,
 };
 use holdline_control::{ClusterApiError, Configuration, Control, Tenants};
 use holdline_model::access::SELFTEST_TENANT;
@@ -44,7 +45,11 @@ pub(super) struct Rerates {
 }
 
 impl RerateApi<Context> for Rerates {
-    async fn rerate_cdrs(&self, Context { caller, .. }: &Context, body: RerateBody) -> Result<ReratedView, Problem> {
+    async fn rerate_cdrs(
+        &self,
+        Context { caller, .. }: &Context,
+        body: RerateBody,
+    ) -> Result<ReratedView, Problem> {
         let RerateBody { month, from, to, tenant, deck, config, book, yes } = body;
         let (from, to) = self.period(month.as_deref(), from, to, book)?;
         let routing = match config {
@@ -52,25 +57,46 @@ impl RerateApi<Context> for Rerates {
             None => Arc::clone(&self.tenants.active().await.routing),
         };
         if let Some(deck) = deck.as_ref().filter(|deck| !routing.has_rates(deck)) {
-            let detail = format!("deck \"{}\" does not exist, or has no rates", params::shortened(deck));
+            let detail =
+                format!("deck \"{}\" does not exist, or has no rates", params::shortened(deck));
             return Err(NotFound::problem(detail, "see holdline deck list"));
         }
         let _turn = self.imports.turn().await;
-        let search = CdrQuery { ended_from: Some(from), ended_before: Some(to), tenant: tenant.map(Name::from), ..CdrQuery::default() };
+        let search = CdrQuery {
+            ended_from: Some(from),
+            ended_before: Some(to),
+            tenant: tenant.map(Name::from),
+            ..CdrQuery::default()
+        };
         let mut rows: Vec<_> = self.reprice(search, routing, deck).await?.into_values().collect();
         let incomplete = missing_since(&self.replica, from).await?;
         if let Some(month) = month.filter(|_| book) {
             if let Some(why) = incomplete {
-                return Err(BadRequest::problem(format!("nothing was booked: {why}"), "book the differences by hand, with holdline tenant top-up"));
+                return Err(BadRequest::problem(
+                    format!("nothing was booked: {why}"),
+                    "book the differences by hand, with holdline tenant top-up",
+                ));
             }
             self.book(caller, &month, &mut rows, yes).await?;
         }
         Ok(ReratedView { from: time::format(from), to: time::format(to), rows, incomplete })
     }
 
-    async fn compare_cdrs(&self, _: &Context, query: CompareQuery, file: Body) -> Result<ComparedView, Problem> {
+    async fn compare_cdrs(
+        &self,
+        _: &Context,
+        query: CompareQuery,
+        file: Body,
+    ) -> Result<ComparedView, Problem> {
         let (_turn, file) = self.imports.receive(file, MAX_CDR_FILE_BYTES).await?;
-        cdr_comparison::compare(&self.replica, &self.routes, self.tenants.active().await, query, file).await
+        cdr_comparison::compare(
+            &self.replica,
+            &self.routes,
+            self.tenants.active().await,
+            query,
+            file,
+        )
+        .await
     }
 }
 
@@ -86,31 +112,56 @@ impl Rerates {
         }
     }
 
-    fn period(&self, month: Option<&str>, from: Option<String>, to: Option<String>, book: bool) -> Result<(Millis, Millis), Problem> {
+    fn period(
+        &self,
+        month: Option<&str>,
+        from: Option<String>,
+        to: Option<String>,
+        book: bool,
+    ) -> Result<(Millis, Millis), Problem> {
         let (from, to) = match month.map(time::month) {
-            Some(Some((first, next))) if from.is_none() && to.is_none() => (Some(first), Some(next)),
+            Some(Some((first, next))) if from.is_none() && to.is_none() => {
+                (Some(first), Some(next))
+            }
             None if !book => (from, to),
             Some(_) | None => {
                 let detail = "a booking needs a month, which cannot be combined with from or to";
-                return Err(BadRequest::problem(detail, "give only a month such as 2026-12 (--month)"));
+                return Err(BadRequest::problem(
+                    detail,
+                    "give only a month such as 2026-12 (--month)",
+                ));
             }
         };
-        let (from, to) = params::period_in(&params::billing_days(&self.replica)?, from.as_deref(), to.as_deref())?;
+        let (from, to) = params::period_in(
+            &params::billing_days(&self.replica)?,
+            from.as_deref(),
+            to.as_deref(),
+        )?;
         // Another node's clock may be slightly ahead.
         let to = to.unwrap_or_else(|| self.replica.clock.utc().plus_ms(1_000));
         Ok((from.unwrap_or(Millis(to.0.saturating_sub(DEFAULT_PERIOD_MS))), to))
     }
 
-    async fn reprice(&self, search: CdrQuery, routing: Arc<Routing>, deck: Option<String>) -> Result<Rows, Problem> {
+    async fn reprice(
+        &self,
+        search: CdrQuery,
+        routing: Arc<Routing>,
+        deck: Option<String>,
+    ) -> Result<Rows, Problem> {
         let mut search = CdrQuery { limit: PAGE_CDRS, ..search };
         let start = search.ended_from.unwrap_or_default();
-        let length = search.ended_before.unwrap_or_default().min(self.replica.clock.utc()).since(start);
+        let length =
+            search.ended_before.unwrap_or_default().min(self.replica.clock.utc()).since(start);
         let mut rows = Rows::new();
         loop {
             let page = self.replica.cdrs(&search).await?;
             if let Some(last) = page.items.last() {
                 let seconds = |ms: u64| usize::try_from(ms / 1_000).unwrap_or(0);
-                self.replica.progress.set("pricing the calls", seconds(last.ended_at.since(start)), seconds(length));
+                self.replica.progress.set(
+                    "pricing the calls",
+                    seconds(last.ended_at.since(start)),
+                    seconds(length),
+                );
             }
             let (routing, deck) = (Arc::clone(&routing), deck.clone());
             let added = self.replica.run_low_priority(move |_| {
@@ -123,15 +174,27 @@ impl Rerates {
         }
     }
 
-    async fn book(&self, caller: &Caller, month: &str, rows: &mut [ReratedRowView], yes: bool) -> Result<(), Problem> {
+    async fn book(
+        &self,
+        caller: &Caller,
+        month: &str,
+        rows: &mut [ReratedRowView],
+        yes: bool,
+    ) -> Result<(), Problem> {
         let mut due = Vec::new();
         for own in rows.chunk_by_mut(|a, b| a.tenant == b.tenant) {
             own.iter_mut().for_each(|row| row.booked = Some(Money::ZERO));
             own.sort_by_key(|row| row.difference == Money::ZERO);
             let [row, others @ ..] = own else { continue };
             if others.iter().any(|other| other.difference != Money::ZERO) {
-                let detail = format!("nothing was booked: tenant \"{}\" has differences in several currencies", row.tenant);
-                return Err(BadRequest::problem(detail, "book the other tenants one by one, with --tenant"));
+                let detail = format!(
+                    "nothing was booked: tenant \"{}\" has differences in several currencies",
+                    row.tenant
+                );
+                return Err(BadRequest::problem(
+                    detail,
+                    "book the other tenants one by one, with --tenant",
+                ));
             }
             // A tenant that has been removed has no account.
             if self.balances.of_tenant(&row.tenant).await?.is_none() {
@@ -150,16 +213,25 @@ impl Rerates {
         }
         if !due.is_empty() && !yes {
             let charged = due.iter().filter(|(_, top_up)| top_up.amount < Money::ZERO).count();
-            let effect = format!("charges {} more for {month}, and credits {}", counted(charged, "tenant"), due.len() - charged);
+            let effect = format!(
+                "charges {} more for {month}, and credits {}",
+                counted(charged, "tenant"),
+                due.len() - charged
+            );
             return Err(ClusterApiError::unconfirmed(effect).into());
         }
         let count = due.len();
         for (position, (row, top_up)) in due.into_iter().enumerate() {
             self.replica.progress.set("booking", position, count);
-            let (_, is_new) = self.balances.commit(&top_up).await.map_err(super::balance::to_problem)?;
+            let (_, is_new) =
+                self.balances.commit(&top_up).await.map_err(super::balance::to_problem)?;
             let TopUp { tenant, key, amount, .. } = top_up;
             row.booked = Some(if is_new { amount } else { Money::ZERO });
-            caller.audit(is_new.then(|| format!("tenant \"{tenant}\": adjustment of {amount} with key {key:?}")));
+            caller.audit(
+                is_new.then(|| {
+                    format!("tenant \"{tenant}\": adjustment of {amount} with key {key:?}")
+                }),
+            );
         }
         Ok(())
     }
@@ -192,7 +264,7 @@ fn outstanding(state: &StateReader, whole: TopUp) -> Result<TopUp, StateError> {
         next.key = format!("{}-{count}", whole.key);
         let Some(TopUpNumber(number)) = state.keyed(&TopUpNumber::key(&next))? else { break };
         let entry: Option<LedgerEntry> = state.keyed(&LedgerEntry::key(&next.tenant, number))?;
-        next.amount = next.amount - entry.map_or(Money::ZERO, |entry| entry.top_up.amount);
+        next.amount -= entry.map_or(Money::ZERO, |entry| entry.top_up.amount);
     }
     Ok(next)
 }

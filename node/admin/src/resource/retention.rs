@@ -213,7 +213,10 @@ impl Retention {
 }
 
 /// Returns why some CDRs of calls that have ended since a time may be missing.
-pub(super) async fn missing_since(replica: &Replica, from: Millis) -> Result<Option<String>, ReplicaError> {
+pub(super) async fn missing_since(
+    replica: &Replica,
+    from: Millis,
+) -> Result<Option<String>, ReplicaError> {
     let retention = replica.state.cdr_retention();
     if !lost_between(&retention, None, None, Some(from)).is_empty() {
         return Ok(Some("some CDRs are lost: see `holdline cdr retention show`".to_owned()));
@@ -222,8 +225,10 @@ pub(super) async fn missing_since(replica: &Replica, from: Millis) -> Result<Opt
         return Ok(None);
     }
     let first = holdline_storage::CdrQuery { limit: 1, ..Default::default() };
-    let oldest = replica.cdrs(&first).await?.items.pop().map_or(replica.clock.utc(), |cdr| cdr.ended_at);
-    Ok((from < oldest).then(|| format!("the CDRs before {} have been purged", time::format(oldest))))
+    let oldest =
+        replica.cdrs(&first).await?.items.pop().map_or(replica.clock.utc(), |cdr| cdr.ended_at);
+    Ok((from < oldest)
+        .then(|| format!("the CDRs before {} have been purged", time::format(oldest))))
 }
 
 /// Returns the lost ranges that may have contained CDRs between two cursors, for calls that ended

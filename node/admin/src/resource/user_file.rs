@@ -67,20 +67,29 @@ const OTHERS: [&str; 7] = [
 /// # Errors
 /// The first fault of the file, with its line.
 pub(super) fn read(file: &[u8], unknown: [u8; 32]) -> Result<UserFile, String> {
-    let is_heading = |key: &str| OTHERS.iter().chain([&USER]).any(|all| all.split(' ').any(|one| one == key));
+    let is_heading =
+        |key: &str| OTHERS.iter().chain([&USER]).any(|all| all.split(' ').any(|one| one == key));
     let is_record = |cell: &str| cell.contains('@') && !cell.contains(' ');
-    let schema = Schema { key: USER, is_heading: &is_heading, is_record: &is_record, max_rows: MAX_USERS as usize };
+    let schema = Schema {
+        key: USER,
+        is_heading: &is_heading,
+        is_record: &is_record,
+        max_rows: MAX_USERS as usize,
+    };
     let table = Table::open(file, &schema).map_err(|error| error.to_string())?;
     let found = |headings| table.column(headings).map_err(|error| error.to_string());
     let others = match table.header_line() {
         Some(_) => OTHERS.into_iter().map(found).collect::<Result<Vec<_>, _>>()?,
         None => vec![None, Some(1), Some(2), None, None, None, None],
     };
-    let [domain, password, tenant, md5, login_md5, sha256, max_bindings] = others.clone().try_into().unwrap_or_default();
+    let [domain, password, tenant, md5, login_md5, sha256, max_bindings] =
+        others.clone().try_into().unwrap_or_default();
     let user = found(USER)?.unwrap_or(0);
     let columns = Columns { user, domain, password, tenant, md5, login_md5, sha256, max_bindings };
     if password.or(md5).is_none() {
-        return Err("there is no column \"password\" or \"ha1\": add one, with that heading".to_owned());
+        return Err(
+            "there is no column \"password\" or \"ha1\": add one, with that heading".to_owned()
+        );
     }
     let read: Vec<usize> = others.into_iter().flatten().chain([user]).collect();
     let mut records = table.records(&read);
@@ -94,15 +103,21 @@ pub(super) fn read(file: &[u8], unknown: [u8; 32]) -> Result<UserFile, String> {
                  contains the separator, or add a header"
             ));
         }
-        let located = |(index, cause)| format!("line {line}, column {:?}: {cause}", table.heading(index));
+        let located =
+            |(index, cause)| format!("line {line}, column {:?}: {cause}", table.heading(index));
         let user = columns.user(row, unknown).map_err(located)?;
         if let Some(first) = lines.insert(user.aor.clone(), line) {
-            return Err(format!("line {line}: {} is already on line {first}: remove one", user.aor));
+            return Err(format!(
+                "line {line}: {} is already on line {first}: remove one",
+                user.aor
+            ));
         }
         users.push(user);
     }
     if users.is_empty() {
-        return Err("the file has no users: write one row of user@domain,password per line".to_owned());
+        return Err(
+            "the file has no users: write one row of user@domain,password per line".to_owned()
+        );
     }
     Ok(UserFile { users, notes: records.into_notes() })
 }
@@ -116,25 +131,42 @@ impl Columns {
         };
         let name = row.cell(self.user).trim_prefix("sip:");
         let domain = given(self.domain).filter(|_| !name.contains('@'));
-        let address = domain.map_or_else(|| name.to_owned(), |(_, domain)| format!("{name}@{domain}"));
+        let address =
+            domain.map_or_else(|| name.to_owned(), |(_, domain)| format!("{name}@{domain}"));
         if is_scientific(name) {
             return Err((self.user, DAMAGED.to_owned()));
         }
         if !address.contains('@') {
-            return Err((self.user, "the user has no domain: write user@domain, or add a column \"domain\"".to_owned()));
+            return Err((
+                self.user,
+                "the user has no domain: write user@domain, or add a column \"domain\"".to_owned(),
+            ));
         }
-        let aor: Aor = address.parse().map_err(|error| (self.user, format!("invalid user: {error}")))?;
+        let aor: Aor =
+            address.parse().map_err(|error| (self.user, format!("invalid user: {error}")))?;
         let hashed = |login: &str, password: &str| ha1(login, aor.domain(), password);
         let password = self.password.map(|index| (index, row.verbatim(index)));
-        let password = password.filter(|(index, text)| !text.is_empty() && (self.md5.is_none() || given(Some(*index)).is_some()));
+        let password = password.filter(|(index, text)| {
+            !text.is_empty() && (self.md5.is_none() || given(Some(*index)).is_some())
+        });
         let (own, login_ha1, secret) = match (password, given(self.md5)) {
-            (Some((index, text)), _) if is_scientific(text) && text.contains(['.', ',']) => return Err((index, DAMAGED.to_owned())),
+            (Some((index, text)), _) if is_scientific(text) && text.contains(['.', ',']) => {
+                return Err((index, DAMAGED.to_owned()));
+            }
             (Some((_, text)), _) => {
-                let logins = qualified_logins(aor.user(), aor.domain()).map(|login| hashed(&login, text));
-                (hashed(aor.user(), text), logins.into(), Secret::Password { characters: text.chars().count() })
+                let logins =
+                    qualified_logins(aor.user(), aor.domain()).map(|login| hashed(&login, text));
+                (
+                    hashed(aor.user(), text),
+                    logins.into(),
+                    Secret::Password { characters: text.chars().count() },
+                )
             }
             (None, Some((index, _))) if address != aor.as_str() => {
-                return Err((index, format!("the hash is for another spelling than {aor}, so give the password")));
+                return Err((
+                    index,
+                    format!("the hash is for another spelling than {aor}, so give the password"),
+                ));
             }
             (None, Some(md5)) => {
                 let sha256 = given(self.sha256).map(hash).transpose()?;
@@ -144,15 +176,26 @@ impl Columns {
                 (Ha1 { md5: hash(md5)?, sha256: sha256.unwrap_or(unknown) }, logins, secret)
             }
             (None, None) => {
-                return Err((self.password.or(self.md5).unwrap_or(0), format!("{aor} has no password")));
+                return Err((
+                    self.password.or(self.md5).unwrap_or(0),
+                    format!("{aor} has no password"),
+                ));
             }
         };
         let is_weak = match (secret, password) {
-            (Secret::Password { characters }, Some((_, text))) => characters < MIN_PASSWORD || text == aor.user(),
-            _ => COMMON.into_iter().chain([aor.user()]).any(|guess| hashed(aor.user(), guess).md5 == own.md5),
+            (Secret::Password { characters }, Some((_, text))) => {
+                characters < MIN_PASSWORD || text == aor.user()
+            }
+            _ => COMMON
+                .into_iter()
+                .chain([aor.user()])
+                .any(|guess| hashed(aor.user(), guess).md5 == own.md5),
         };
         let limit = |(index, cell): (usize, &str)| {
-            cell.parse().ok().filter(|most| *most <= 32).ok_or((index, "expected a number up to 32".to_owned()))
+            cell.parse()
+                .ok()
+                .filter(|most| *most <= 32)
+                .ok_or((index, "expected a number up to 32".to_owned()))
         };
         Ok(ListedUser {
             line: row.line,

@@ -56,7 +56,10 @@ pub(crate) fn router(control: &Control, limits: AdminLimits, downloads: Pool) ->
         call_control: CallControl::new(control),
         recordings: Recordings::new(control, downloads),
         conferences: Conferences::new(control),
-        numbers: Numbers::new(control, FileImports::new(limits.head_timeout)),
+        numbers: Numbers::new(
+            control,
+            FileImports::new(limits.head_timeout, control.replica.progress.clone()),
+        ),
         applications: Resources::new(control, ConfigSection::Application),
         tenants: Arc::clone(&control.tenants),
         replica: control.replica.clone(),

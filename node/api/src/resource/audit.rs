@@ -119,7 +119,9 @@ impl AuditEntryView {
         let results = entries.iter().filter(|entry| entry.status.is_some());
         let originals = results.filter(|entry| !entry.is_copy());
         let completed: BTreeSet<_> = originals.map(|entry| &entry.request).collect();
-        let is_shown = |entry: &&Self| (entry.status.is_some() && !entry.is_copy()) || !completed.contains(&entry.request);
+        let is_shown = |entry: &&Self| {
+            (entry.status.is_some() && !entry.is_copy()) || !completed.contains(&entry.request)
+        };
         entries.iter().filter(is_shown).collect()
     }
 
@@ -133,11 +135,7 @@ impl AuditEntryView {
     }
 
     fn qualified_actor(&self) -> String {
-        let unnamed = if self.is_copy() {
-            "(operator)"
-        } else {
-            "(unauthenticated)"
-        };
+        let unnamed = if self.is_copy() { "(operator)" } else { "(unauthenticated)" };
         let actor = self.actor.as_deref().unwrap_or(unnamed);
         self.tenant.as_ref().map_or_else(|| actor.to_owned(), |tenant| format!("{tenant}/{actor}"))
     }

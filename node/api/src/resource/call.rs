@@ -433,7 +433,8 @@ impl CallView {
     pub fn summary(&self) -> String {
         let hold = if self.held { ", on hold" } else { "" };
         // Every call that arrives as an INVITE is `inbound`, even one that a customer makes.
-        let origin = if self.direction == CallDirection::OutboundApi { ", placed by the API" } else { "" };
+        let origin =
+            if self.direction == CallDirection::OutboundApi { ", placed by the API" } else { "" };
         format!("{}{origin}{hold}", self.outcome())
     }
 

@@ -21,7 +21,8 @@ pub const CSV_HEADER: &str = "\
     attempts,end_reason,end_estimated,silent_ms,cost_from,cost_until\n";
 
 /// The header line of a statement.
-pub const STATEMENT_HEADER: &str = "id,started_at,caller,callee,kind,duration_s,billed_seconds,rate,connect_fee,price,currency\n";
+pub const STATEMENT_HEADER: &str =
+    "id,started_at,caller,callee,kind,duration_s,billed_seconds,rate,connect_fee,price,currency\n";
 
 /// Appends the named fields of a view, or other values, as one line without its end.
 macro_rules! cells {
@@ -76,7 +77,10 @@ fn append(line: &mut Vec<u8>, value: &impl Serialize) {
     let start = line.len();
     // Writing to memory cannot fail, and these values have string keys.
     let _ = serde_json::to_writer(&mut *line, value);
-    let is_plain = |text: &[u8]| !text.iter().any(|byte| b",\\".contains(byte)) && text.first().is_none_or(u8::is_ascii_alphanumeric);
+    let is_plain = |text: &[u8]| {
+        !text.iter().any(|byte| b",\\".contains(byte))
+            && text.first().is_none_or(u8::is_ascii_alphanumeric)
+    };
     match &line[start..] {
         b"null" => line.truncate(start),
         [b'"', text @ .., b'"'] if is_plain(text) => {
@@ -84,7 +88,9 @@ fn append(line: &mut Vec<u8>, value: &impl Serialize) {
             line.remove(start);
         }
         json @ [b'"' | b'[' | b'{', ..] => {
-            let text = (json[0] == b'"').then(|| serde_json::from_slice::<Cow<'_, str>>(json).ok()).flatten();
+            let text = (json[0] == b'"')
+                .then(|| serde_json::from_slice::<Cow<'_, str>>(json).ok())
+                .flatten();
             let field = csv_field(&text.unwrap_or_else(|| String::from_utf8_lossy(json)));
             line.truncate(start);
             line.extend_from_slice(field.as_bytes());
@@ -107,7 +113,11 @@ impl Grid {
             Cell::Money(amount, _) => amount.to_string(),
             Cell::Text(text) | Cell::Number(text) | Cell::State(_, text) => csv_field(text),
         };
-        let header = self.columns.iter().map(|name| name.to_lowercase().replace(' ', "_")).collect::<Vec<_>>();
+        let header = self
+            .columns
+            .iter()
+            .map(|name| name.to_lowercase().replace(' ', "_"))
+            .collect::<Vec<_>>();
         let rows = self.rows.iter().map(|row| row.iter().map(cell).collect());
         [header].into_iter().chain(rows).map(|row| row.join(",") + "\n").collect()
     }

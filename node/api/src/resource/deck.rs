@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use axum::body::Body;
-pub use holdline_deck::{DialPrefix, SpecialPrice};
 use holdline_deck::{DeckRate, ImportReport, Jurisdiction, RateStatus, RateTable, Tariff};
+pub use holdline_deck::{DialPrefix, SpecialPrice};
 use holdline_derive::{View, endpoints};
 use holdline_model::{Currency, Millis, Money, Name, Price};
 use serde::{Deserialize, Serialize};
@@ -26,8 +26,11 @@ const DECK_NAME: Segment =
 const SELL_DECK_NAME: Segment =
     Segment { description: "The sell deck's name", example: "retail", form: SegmentForm::Name };
 
-const PREFIX: Segment =
-    Segment { description: "The prefix, or `*` for all other numbers", example: "4915", form: SegmentForm::Name };
+const PREFIX: Segment = Segment {
+    description: "The prefix, or `*` for all other numbers",
+    example: "4915",
+    form: SegmentForm::Name,
+};
 
 endpoints! {
     handler: DeckApi,
@@ -279,7 +282,9 @@ impl DeckRowView {
     pub fn new(rate: &DeckRate<'_>, special: bool) -> Self {
         let Tariff { from, until, .. } = *rate.tariff;
         Self {
-            prefix: Some(rate.prefix.to_string()).filter(|digits| !digits.is_empty()).unwrap_or_else(|| "*".to_owned()),
+            prefix: Some(rate.prefix.to_string())
+                .filter(|digits| !digits.is_empty())
+                .unwrap_or_else(|| "*".to_owned()),
             destination: rate.destination().to_owned(),
             terms: rate.to_string(),
             price: SpecialPrice::of(rate.tariff).map(String::from),
@@ -335,9 +340,13 @@ impl PriceChangesView {
     pub fn summary(&self) -> Option<String> {
         let (calls, difference) = self.calls.zip(self.difference)?;
         let calls = holdline_model::counted(calls, "call");
-        let which = if self.sampled { format!("a sample of {calls}") } else { format!("the {calls}") };
+        let which =
+            if self.sampled { format!("a sample of {calls}") } else { format!("the {calls}") };
         let how = if difference < Money::ZERO { "less" } else { "more" };
-        Some(format!("{which} of the last 30 days would have cost {} {how}", Money(difference.0.abs())))
+        Some(format!(
+            "{which} of the last 30 days would have cost {} {how}",
+            Money(difference.0.abs())
+        ))
     }
 }
 

@@ -73,8 +73,11 @@ impl UsersImportedView {
     #[must_use]
     pub fn summary(&self) -> String {
         let Self { added, replaced, unchanged, weak, hashed, .. } = self;
-        let hashed = (*hashed > 0).then(|| format!(", {hashed} with only a hash")).unwrap_or_default();
-        format!("users: {added} added, {replaced} replaced, {unchanged} unchanged; {weak} with a weak password{hashed}")
+        let hashed =
+            if *hashed > 0 { format!(", {hashed} with only a hash") } else { String::new() };
+        format!(
+            "users: {added} added, {replaced} replaced, {unchanged} unchanged; {weak} with a weak password{hashed}"
+        )
     }
 }
 

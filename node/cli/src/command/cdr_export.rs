@@ -59,7 +59,9 @@ pub(crate) fn run(
     output: &mut Console,
 ) -> Result<ExitCode, CliError> {
     if args.format == ExportFormat::Statement && args.consumer.is_some() {
-        return Err(CliError::failed("a consumer must not skip CDRs, so it cannot export a statement".to_owned()));
+        return Err(CliError::failed(
+            "a consumer must not skip CDRs, so it cannot export a statement".to_owned(),
+        ));
     }
     let mut client = target.client()?;
     let mut export = CdrDownload {
@@ -321,7 +323,8 @@ impl<'a> CdrDownload<'a> {
                 self.after = Some(id);
                 records += 1;
                 self.written += 1;
-                if self.written.is_multiple_of(1_000) && !self.args.follow && !output.is_terminal() {
+                if self.written.is_multiple_of(1_000) && !self.args.follow && !output.is_terminal()
+                {
                     let written = self.written;
                     self.progress.show(|| format!("{written} CDRs exported"), written, None);
                 }
@@ -410,8 +413,8 @@ fn header<'a>(stream: &'a ResponseStream, name: &str) -> Option<&'a str> {
 /// A consumer has its own position and filter. Another filter would move its cursor past the CDRs
 /// that were left out.
 const OTHER_SELECTIONS: [&str; 13] = [
-    "after", "month", "since", "from", "to", "tenant", "caller", "callee", "number", "trunk", "status",
-    "address", "call_id",
+    "after", "month", "since", "from", "to", "tenant", "caller", "callee", "number", "trunk",
+    "status", "address", "call_id",
 ];
 
 /// Records per request.

@@ -109,7 +109,9 @@ pub(super) fn id_of(format: ExportFormat, line: &[u8]) -> Option<CdrId> {
     }
     match format {
         ExportFormat::Jsonl => serde_json::from_slice::<ExportedRecord>(line).ok()?.id.parse().ok(),
-        ExportFormat::Csv | ExportFormat::Statement => str::from_utf8(line).ok()?.split_once(',')?.0.parse().ok(),
+        ExportFormat::Csv | ExportFormat::Statement => {
+            str::from_utf8(line).ok()?.split_once(',')?.0.parse().ok()
+        }
     }
 }
 

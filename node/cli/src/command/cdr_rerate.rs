@@ -40,18 +40,37 @@ pub(crate) struct RerateArgs {
     format: TableFormat,
 }
 
-pub(super) fn run(target: &ClusterTarget, args: &RerateArgs, output: &mut Console) -> Result<ExitCode, CliError> {
+pub(super) fn run(
+    target: &ClusterTarget,
+    args: &RerateArgs,
+    output: &mut Console,
+) -> Result<ExitCode, CliError> {
     if let Some(file) = &args.file {
         return compare(target, args, file, output).map(|()| ExitCode::SUCCESS);
     }
     let month = args.period.month.clone();
     let (from, to) = if month.is_some() { (None, None) } else { args.period.query() };
     let config = args.config.as_deref().map(config_file::read).transpose()?;
-    let body = RerateBody { month, from, to, tenant: args.tenant.clone(), deck: args.deck.clone(), config, book: args.book, yes: false };
+    let body = RerateBody {
+        month,
+        from,
+        to,
+        tenant: args.tenant.clone(),
+        deck: args.deck.clone(),
+        config,
+        book: args.book,
+        yes: false,
+    };
     let client = target.client()?.with_timeout(TRANSFER_TIMEOUT);
-    let response = target.send_confirmed(&client, output, |yes, _| api::rerate_cdrs(&RerateBody { yes, ..body.clone() }))?;
+    let response = target.send_confirmed(&client, output, |yes, _| {
+        api::rerate_cdrs(&RerateBody { yes, ..body.clone() })
+    })?;
     if let Some(view) = target.view(&response, output)? {
-        let title = format!("answered calls that ended between {} and {} UTC", view.from.to_cell(), view.to.to_cell());
+        let title = format!(
+            "answered calls that ended between {} and {} UTC",
+            view.from.to_cell(),
+            view.to.to_cell()
+        );
         args.format.print(&title, &Grid::new(&view.rows).without_empty(&["Booked"]), output)?;
         output.note(match (args.book, view.rows.is_empty()) {
             (_, true) => "no calls match; check the period and the spelling of the tenant",
@@ -64,10 +83,16 @@ pub(super) fn run(target: &ClusterTarget, args: &RerateArgs, output: &mut Consol
     Ok(CDRS_MISSING.into())
 }
 
-fn compare(target: &ClusterTarget, args: &RerateArgs, file: &Path, output: &mut Console) -> Result<(), CliError> {
+fn compare(
+    target: &ClusterTarget,
+    args: &RerateArgs,
+    file: &Path,
+    output: &mut Console,
+) -> Result<(), CliError> {
     let query = CompareQuery { tenant: args.tenant.clone(), trunk_in: args.trunk_in.clone() };
     let request = api::compare_cdrs(&query).csv(deck::read(file, MAX_CDR_FILE_BYTES)?);
-    let response = crate::progress::send(&target.client()?.with_timeout(TRANSFER_TIMEOUT), request)?;
+    let response =
+        crate::progress::send(&target.client()?.with_timeout(TRANSFER_TIMEOUT), request)?;
     let Some(view) = target.view(&response, output)? else { return Ok(()) };
     if args.format.is_csv() {
         return args.format.print("", &Grid::new(&view.differences), output);

@@ -174,9 +174,12 @@ pub(super) fn run(
         }
         RateDeckCommand::Set { name, prefix, price, remove, options } => {
             let price = (!remove).then(|| price.join(" ").parse::<api::SpecialPrice>()).transpose();
-            let price = price.map_err(|error| CliError::Command { exit_code: USAGE, error: error.into() })?;
+            let price = price
+                .map_err(|error| CliError::Command { exit_code: USAGE, error: error.into() })?;
             let body = api::DeckPriceBody { price };
-            change(target, options, output, |query| api::put_deck_price(name, prefix, query, &body))?;
+            change(target, options, output, |query| {
+                api::put_deck_price(name, prefix, query, &body)
+            })?;
         }
         RateDeckCommand::Lookup(args) => lookup(target, args, output)?,
         RateDeckCommand::Export { name, version } => {
@@ -254,7 +257,8 @@ fn upload(
     // A confirmation must name a version. Naming the active one in advance saves a second upload.
     let is_confirmed = is_large && target.yes && options.if_version.is_none();
     let active = is_confirmed.then(|| client.fetch(api::get_config())).transpose()?;
-    let sent = active.map(|active| crate::progress::send(&client, request(true, Some(active.version))));
+    let sent =
+        active.map(|active| crate::progress::send(&client, request(true, Some(active.version))));
     let response = match sent {
         Some(Err(ClientError::Rejected(problem))) if problem.is_version_conflict() => {
             target.send_confirmed(&client, output, request)?
@@ -282,10 +286,16 @@ fn lookup(target: &ClusterTarget, args: &LookupArgs, output: &mut Console) -> Re
 
 fn show_import(view: &DeckChangedView, output: &mut Console) -> Result<(), CliError> {
     show_file(&view.file, output)?;
-    let Some(prices) = view.prices.as_ref().filter(|prices| prices.count > 0) else { return Ok(()) };
+    let Some(prices) = view.prices.as_ref().filter(|prices| prices.count > 0) else {
+        return Ok(());
+    };
     // Only a dry run has calls, and is read for its list.
     let shown = prices.items.len().min(if prices.calls.is_some() { usize::MAX } else { 10 });
-    output.grid(&api::Grid::new(&prices.items[..shown]).without_empty(&["Destination", "Calls", "Difference"]))?;
+    output.grid(&api::Grid::new(&prices.items[..shown]).without_empty(&[
+        "Destination",
+        "Calls",
+        "Difference",
+    ]))?;
     let more = (prices.count > shown).then(|| format!("and {} more", prices.count - shown));
     Ok(more.into_iter().chain(prices.summary()).try_for_each(|line| output.line(&line))?)
 }

@@ -102,7 +102,12 @@ fn change(
 }
 
 /// Prints how a file was understood and what it changes. A dry run has `effects` to show.
-pub(super) fn print_import(understood: &[String], summary: &str, effects: Option<&Vec<String>>, output: &mut Console) -> Result<(), CliError> {
+pub(super) fn print_import(
+    understood: &[String],
+    summary: &str,
+    effects: Option<&Vec<String>>,
+    output: &mut Console,
+) -> Result<(), CliError> {
     understood.iter().try_for_each(|line| output.line(line))?;
     output.line(summary)?;
     if let Some(effects) = effects {

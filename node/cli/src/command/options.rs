@@ -75,7 +75,9 @@ impl PeriodArgs {
 }
 
 fn month(text: &str) -> Result<String, &'static str> {
-    holdline_api::time::month(text).map(|_| text.to_owned()).ok_or("expected a month such as 2026-12")
+    holdline_api::time::month(text)
+        .map(|_| text.to_owned())
+        .ok_or("expected a month such as 2026-12")
 }
 
 /// How a report is printed.
@@ -92,7 +94,12 @@ impl TableFormat {
     }
 
     /// Prints a table below its title, or only the CSV.
-    pub(crate) fn print(&self, title: &str, grid: &holdline_api::Grid, output: &mut crate::output::Console) -> Result<(), crate::error::CliError> {
+    pub(crate) fn print(
+        &self,
+        title: &str,
+        grid: &holdline_api::Grid,
+        output: &mut crate::output::Console,
+    ) -> Result<(), crate::error::CliError> {
         if !self.is_csv() {
             output.line(title)?;
             return Ok(output.grid(grid)?);

@@ -45,7 +45,8 @@ pub(super) fn run(
     match command {
         PromptCommand::Add { name, file, tenant, dry_run } => {
             let file = deck::read(&file, MAX_PROMPT_BYTES)?;
-            let request = api::put_prompt(&name, &PromptUploadQuery { tenant, dry_run }).binary(file);
+            let request =
+                api::put_prompt(&name, &PromptUploadQuery { tenant, dry_run }).binary(file);
             let client = cluster.client()?.with_timeout(WIDE_CHANGE_TIMEOUT);
             let response = crate::progress::send(&client, request)?;
             let Some(prompt) = cluster.view(&response, output)? else { return Ok(()) };

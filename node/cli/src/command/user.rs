@@ -108,7 +108,12 @@ pub(crate) fn run(
             target.perform(api::resume_user(aor), &format!("user {aor} is active"), output)?;
         }
         UserCommand::Import { file, replace, dry_run } => {
-            import(target, file, UserImportQuery { replace: *replace, dry_run: *dry_run, yes: false }, output)?;
+            import(
+                target,
+                file,
+                UserImportQuery { replace: *replace, dry_run: *dry_run, yes: false },
+                output,
+            )?;
         }
     }
     Ok(())
@@ -180,7 +185,12 @@ fn generate() -> Result<String, CliError> {
     Ok(bytes.iter().map(|byte| char::from(alphabet[usize::from(byte & 31)])).collect())
 }
 
-fn import(target: &ClusterTarget, file: &Path, query: UserImportQuery, output: &mut Console) -> Result<(), CliError> {
+fn import(
+    target: &ClusterTarget,
+    file: &Path,
+    query: UserImportQuery,
+    output: &mut Console,
+) -> Result<(), CliError> {
     let file = deck::read(file, MAX_USER_FILE_BYTES)?;
     let client = target.client()?.with_timeout(TRANSFER_TIMEOUT);
     let request = |yes, _| api::import_users(&UserImportQuery { yes, ..query }).csv(file.clone());
@@ -189,9 +199,17 @@ fn import(target: &ClusterTarget, file: &Path, query: UserImportQuery, output: &
     for warning in &view.warnings {
         output.error(&format!("warning: {warning}"));
     }
-    print_import(&view.understood, &view.summary(), query.dry_run.then_some(&view.effects), output)?;
+    print_import(
+        &view.understood,
+        &view.summary(),
+        query.dry_run.then_some(&view.effects),
+        output,
+    )?;
     if !query.dry_run {
-        output.line(&format!("{} imported", api::counted(view.added + view.replaced + view.unchanged, "user")))?;
+        output.line(&format!(
+            "{} imported",
+            api::counted(view.added + view.replaced + view.unchanged, "user")
+        ))?;
     }
     Ok(())
 }

@@ -7,7 +7,8 @@ use std::path::Path;
 use holdline_api::DeckFileView;
 pub(crate) use holdline_deck::MAX_FILE_BYTES;
 use holdline_deck::{
-    Column, Currency, DateOrder, DecimalMark, DeckImport, DeckLayout, DeckZone, Headings, Price, Steps, WeekTimes, ZoneOffset,
+    Column, Currency, DateOrder, DecimalMark, DeckImport, DeckLayout, DeckZone, Headings, Price,
+    Steps, WeekTimes, ZoneOffset,
 };
 use serde_json::{Value, json};
 
@@ -116,7 +117,9 @@ pub(crate) fn validate(
     file: &[u8],
     layout: &LayoutArgs,
 ) -> Result<DeckFileView, CliError> {
-    match holdline_deck::import(file, layout.layout(), None, human::now()).and_then(DeckImport::settled) {
+    match holdline_deck::import(file, layout.layout(), None, human::now())
+        .and_then(DeckImport::settled)
+    {
         Ok(imported) => Ok(imported.report.into()),
         Err(error) => {
             let error = format!("{}: {error}", path.display()).into();

@@ -18,27 +18,56 @@ pub(super) fn import(cluster: &TestCluster, kind: &str, bytes: &[u8], options: &
 /// Returns a table as Windows, spreadsheets, databases and other locales write it.
 fn saved(rows: &[&[&str]]) -> Vec<(&'static str, Vec<u8>)> {
     let join = |separator: &str, end: &str, cell: &dyn Fn(usize, &str) -> String| -> String {
-        let line = |(line, row): (usize, &&[&str])| row.iter().map(|text| cell(line, text)).collect::<Vec<_>>().join(separator) + end;
+        let line = |(line, row): (usize, &&[&str])| {
+            row.iter().map(|text| cell(line, text)).collect::<Vec<_>>().join(separator) + end
+        };
         rows.iter().enumerate().map(line).collect()
     };
     let quoted = |_, text: &str| format!("\"{}\"", text.replace('"', "\"\""));
-    let needed = |line, text: &str| if text.contains([',', '"', ';']) { quoted(line, text) } else { text.to_owned() };
+    let needed = |line, text: &str| {
+        if text.contains([',', '"', ';']) { quoted(line, text) } else { text.to_owned() }
+    };
     let german = |line, text: &str| match text {
         "true" => "WAHR".to_owned(),
         _ if text.parse::<f64>().is_ok() => text.trim_prefix('+').replace('.', ","),
         _ => needed(line, text),
     };
-    let capitals = |line, text: &str| if line == 0 || text == "true" { text.to_uppercase().replace('_', " ") } else { needed(line, text) };
-    let reversed: String = rows.iter().map(|row| row.iter().rev().map(|text| quoted(0, text)).collect::<Vec<_>>().join(",") + "\n").collect();
+    let capitals = |line, text: &str| {
+        if line == 0 || text == "true" {
+            text.to_uppercase().replace('_', " ")
+        } else {
+            needed(line, text)
+        }
+    };
+    let reversed: String = rows
+        .iter()
+        .map(|row| {
+            row.iter().rev().map(|text| quoted(0, text)).collect::<Vec<_>>().join(",") + "\n"
+        })
+        .collect();
     let latin = |text: String| text.chars().map(|c| u8::try_from(c).unwrap()).collect();
     vec![
         ("byte order mark", format!("\u{feff}{}", join(",", "\r\n", &needed)).into()),
         ("all quoted", join(",", "\n", &quoted).into()),
         ("German Excel", latin(join(";", "\r\n", &german))),
-        ("Unicode text", format!("\u{feff}{}", join("\t", "\r\n", &needed)).encode_utf16().flat_map(u16::to_le_bytes).collect()),
+        (
+            "Unicode text",
+            format!("\u{feff}{}", join("\t", "\r\n", &needed))
+                .encode_utf16()
+                .flat_map(u16::to_le_bytes)
+                .collect(),
+        ),
         ("old Mac", join(",", "\r", &needed).into()),
         ("capitals and empty columns", join(",", ",,\n,,,\n", &capitals).into()),
-        ("title and total", format!("Export of December,,\n\n{}\nTotal: {} rows\n", join(",", "\n", &needed), rows.len() - 1).into()),
+        (
+            "title and total",
+            format!(
+                "Export of December,,\n\n{}\nTotal: {} rows\n",
+                join(",", "\n", &needed),
+                rows.len() - 1
+            )
+            .into(),
+        ),
         ("reversed", reversed.into()),
         ("separator line", format!("sep=;\r\n{}", join(";", "\r\n", &needed)).into()),
     ]
@@ -48,23 +77,71 @@ fn saved(rows: &[&[&str]]) -> Vec<(&'static str, Vec<u8>)> {
 fn every_way_to_save_a_table_gives_the_same_result() {
     let cluster = TestCluster::of(1);
     let kinds: [(&str, &[&[&str]], &str); 5] = [
-        ("tenant", &[&["name", "description", "credit_limit", "allow_premium"], &["bakery", "Bäckerei \"Müller\", Köln", "1250.5", "true"], &["garage", "Straßenwacht Süd", "20", ""]], "no changes"),
-        ("user", &[&["user", "password", "tenant"], &["anna@example.com", "correct\"horse,battery", "acme"], &["bernd@example.com", "grüße-aus-köln-4711", ""]], "2 unchanged"),
-        ("number", &[&["number", "tenant", "target"], &["+4930555100", "default", "trunk:carrier-a"], &["+4930555101", "acme", "+4915112345678"]], "2 unchanged"),
-        ("deck", &[&["prefix", "destination", "rate_eur", "increment"], &["225", "Côte d'Ivoire", "0.31", "60/60"], &["90", "Türkei", "0.045", "1/1"]], "no changes"),
-        ("dispatcher", &[&["id", "setid", "destination", "flags", "attrs"], &["1", "1", "sip:192.0.2.1:5060", "0", ""], &["2", "1", "sip:192.0.2.2:5060", "0", ""]], "no changes"),
+        (
+            "tenant",
+            &[
+                &["name", "description", "credit_limit", "allow_premium"],
+                &["bakery", "Bäckerei \"Müller\", Köln", "1250.5", "true"],
+                &["garage", "Straßenwacht Süd", "20", ""],
+            ],
+            "no changes",
+        ),
+        (
+            "user",
+            &[
+                &["user", "password", "tenant"],
+                &["anna@example.com", "correct\"horse,battery", "acme"],
+                &["bernd@example.com", "grüße-aus-köln-4711", ""],
+            ],
+            "2 unchanged",
+        ),
+        (
+            "number",
+            &[
+                &["number", "tenant", "target"],
+                &["+4930555100", "default", "trunk:carrier-a"],
+                &["+4930555101", "acme", "+4915112345678"],
+            ],
+            "2 unchanged",
+        ),
+        (
+            "deck",
+            &[
+                &["prefix", "destination", "rate_eur", "increment"],
+                &["225", "Côte d'Ivoire", "0.31", "60/60"],
+                &["90", "Türkei", "0.045", "1/1"],
+            ],
+            "no changes",
+        ),
+        (
+            "dispatcher",
+            &[
+                &["id", "setid", "destination", "flags", "attrs"],
+                &["1", "1", "sip:192.0.2.1:5060", "0", ""],
+                &["2", "1", "sip:192.0.2.2:5060", "0", ""],
+            ],
+            "no changes",
+        ),
     ];
     for (kind, rows, unchanged) in kinds {
         let files = saved(rows);
         import(&cluster, kind, &files[1].1, &["--yes"]).assert_success();
         for (how, file) in files {
             let ran = import(&cluster, kind, &file, &["--dry-run"]);
-            assert!(ran.result.is_ok() && ran.out.contains(unchanged), "{kind}, {how}: {:?}\n{}", ran.result, ran.out);
+            assert!(
+                ran.result.is_ok() && ran.out.contains(unchanged),
+                "{kind}, {how}: {:?}\n{}",
+                ran.result,
+                ran.out
+            );
         }
     }
     has(&shown(&cluster, &["tenant", "export"]), &["Bäckerei", "credit_limit = 1250.5"]);
     let workbook = include_bytes!("../../../deck/tests/rates/files/numbers.xlsx");
-    has(&import(&cluster, "number", workbook, &[]).out, &["ignored columns: Note", "line 3: +4930555100", "1 unchanged"]);
+    has(
+        &import(&cluster, "number", workbook, &[]).out,
+        &["ignored columns: Note", "line 3: +4930555100", "1 unchanged"],
+    );
 }
 
 #[test]
@@ -87,14 +164,21 @@ fn a_doubtful_or_oversized_table_is_refused_with_its_cause() {
 fn a_tenfold_price_needs_a_confirmation_and_a_special_price_is_one_row() {
     let cluster = TestCluster::of(1);
     let run = |line: &str| shown(&cluster, &line.split(' ').collect::<Vec<_>>());
-    import(&cluster, "deck", b"prefix,name,EUR\n33,France,0.01\n49,Germany,0.02\n", &[]).assert_success();
+    import(&cluster, "deck", b"prefix,name,EUR\n33,France,0.01\n49,Germany,0.02\n", &[])
+        .assert_success();
     let jump = import(&cluster, "deck", b"prefix,name,EUR\n33,France,1\n49,Germany,0.02\n", &[]);
     has(&jump.error().1, &["price of 1 prefix in deck \"retail\" tenfold"]);
     run("deck markup special --base retail");
     run("deck set special 49 0.015 1/1");
     run("deck set retail 33 0.012");
     run("deck markup special --base retail --percent 50");
-    has(&run("deck rates special"), &["33 France 0.0180 EUR per minute, billed 60/60", "49 Germany 0.0150 EUR per minute, billed 1/1"]);
+    has(
+        &run("deck rates special"),
+        &[
+            "33 France 0.0180 EUR per minute, billed 60/60",
+            "49 Germany 0.0150 EUR per minute, billed 1/1",
+        ],
+    );
     assert!(!run("deck rates special --search germ").contains("France"));
     run("deck set special 49 --remove");
     has(&run("deck export special"), &["49,\"Germany\",0.0300"]);

@@ -19,7 +19,8 @@ fn a_bad_line_is_named_and_no_user_is_saved() {
         ("c@example.com,1.23457E+11", "a spreadsheet has turned"),
         ("alice@example.com,*", "pass --replace"),
     ] {
-        let (_, error) = users(&cluster, &format!("# users\nb@example.com,*\n{line}\n"), &[]).error();
+        let (_, error) =
+            users(&cluster, &format!("# users\nb@example.com,*\n{line}\n"), &[]).error();
         has(&error, &[cause]);
         assert!(!error.contains("horse") && !error.contains("secret"), "{error}");
     }
@@ -29,8 +30,17 @@ fn a_bad_line_is_named_and_no_user_is_saved() {
 #[test]
 fn many_users_are_imported_at_once_and_the_weak_ones_are_counted() {
     let cluster = TestCluster::of(1);
-    let text: String = (0..1_200).map(|n| format!("u{n}@example.com,{}\n", if n < 7 { "1234" } else { "*" })).collect();
-    has(&users(&cluster, &text, &["--dry-run"]).out, &["line 1: u0@example.com of tenant default, with a password of 4", "1200 added", "7 with a weak"]);
+    let text: String = (0..1_200)
+        .map(|n| format!("u{n}@example.com,{}\n", if n < 7 { "1234" } else { "*" }))
+        .collect();
+    has(
+        &users(&cluster, &text, &["--dry-run"]).out,
+        &[
+            "line 1: u0@example.com of tenant default, with a password of 4",
+            "1200 added",
+            "7 with a weak",
+        ],
+    );
     assert!(!shown(&cluster, &["user", "list"]).contains("u0@"));
     has(&users(&cluster, &text, &[]).out, &["1200 users imported"]);
     has(&shown(&cluster, &["user", "show", "u1199@example.com"]), &["u1199@example.com"]);
@@ -49,7 +59,11 @@ fn the_confirmation_counts_the_users_that_change_their_tenant() {
 fn a_tenant_imports_only_into_its_own_domains() {
     let cluster = TestCluster::of(1);
     let mut token = tempfile::NamedTempFile::new().unwrap();
-    token.write_all(cluster.grant("own", holdline_api::AccessRole::Operator, Some("acme")).as_bytes()).unwrap();
+    token
+        .write_all(
+            cluster.grant("own", holdline_api::AccessRole::Operator, Some("acme")).as_bytes(),
+        )
+        .unwrap();
     let own = ["--token-file", token.path().to_str().unwrap()];
     shown(&cluster, &["domain", "add", "acme.example", "tenant=acme"]);
     for line in ["b@example.com,*", "b@example.com,*,acme", "b@acme.example,*,default"] {

@@ -66,15 +66,21 @@ pub struct ImportedRows {
 /// The file is malformed, has no tenant, or has too many. Each error names its line.
 pub fn split(file: &[u8]) -> Result<ImportedRows, ConfigError> {
     let unreadable = |error: TableError| ConfigError::Conflict(format!("{IMPORT}: {error}"));
-    let sheet = (!is_workbook(file)).then(|| Sheet::of_text(file)).transpose().map_err(unreadable)?;
+    let sheet =
+        (!is_workbook(file)).then(|| Sheet::of_text(file)).transpose().map_err(unreadable)?;
     let toml = sheet.filter(|sheet| {
-        let first = sheet.text.lines().map(str::trim).find(|line| !line.is_empty() && !line.starts_with('#'));
+        let first = sheet
+            .text
+            .lines()
+            .map(str::trim)
+            .find(|line| !line.is_empty() && !line.starts_with('#'));
         first.is_none_or(|first| first.starts_with('[') || first.contains(" = "))
     });
     let mut import = Import { is_csv: toml.is_none(), ..Import::default() };
     match toml {
         Some(sheet) => {
-            let tenants = sheet.text.lines().filter(|line| line.trim_start().starts_with("[[tenant]]"));
+            let tenants =
+                sheet.text.lines().filter(|line| line.trim_start().starts_with("[[tenant]]"));
             (tenants.count() <= MAX_TENANTS).ok_or_else(too_many)?;
             import.read_toml(&sheet.text);
         }
@@ -84,7 +90,9 @@ pub fn split(file: &[u8]) -> Result<ImportedRows, ConfigError> {
 }
 
 fn too_many() -> ConfigError {
-    ConfigError::Conflict(format!("{IMPORT}: the file has more than {MAX_TENANTS} tenants, which is the limit of a cluster"))
+    ConfigError::Conflict(format!(
+        "{IMPORT}: the file has more than {MAX_TENANTS} tenants, which is the limit of a cluster"
+    ))
 }
 
 #[derive(Default)]
@@ -121,7 +129,11 @@ impl Import {
         if !self.errors.is_empty() {
             return Err(ConfigError::Invalid(self.errors));
         }
-        if rows.is_empty() { Err(ConfigError::Empty(IMPORT.into())) } else { Ok(ImportedRows { rows, understood: self.understood }) }
+        if rows.is_empty() {
+            Err(ConfigError::Empty(IMPORT.into()))
+        } else {
+            Ok(ImportedRows { rows, understood: self.understood })
+        }
     }
 
     pub(super) fn error(&mut self, line: usize, error: InvalidValue) {
@@ -133,7 +145,12 @@ impl Import {
     }
 
     /// Appends a table to a tenant's row, and returns the row. `line` is the table's first.
-    pub(super) fn append(&mut self, tenant: &Name, table: &str, line: usize) -> Option<&mut ImportedRow> {
+    pub(super) fn append(
+        &mut self,
+        tenant: &Name,
+        table: &str,
+        line: usize,
+    ) -> Option<&mut ImportedRow> {
         let position = *self.positions.entry(tenant.clone()).or_insert(self.rows.len());
         if position == self.rows.len() {
             self.rows.push(ImportedRow {
@@ -186,8 +203,12 @@ impl Import {
         }
         // The syntax tree takes many times the size of its text.
         if table.len() > 2 * MAX_ROW_BYTES {
-            let problem = format!("this table is larger than a row may be, which is {MAX_ROW_BYTES} bytes");
-            return self.error(line, invalid(problem, "start each table with a [[header]], or shorten it"));
+            let problem =
+                format!("this table is larger than a row may be, which is {MAX_ROW_BYTES} bytes");
+            return self.error(
+                line,
+                invalid(problem, "start each table with a [[header]], or shorten it"),
+            );
         }
         let root = match DeTable::parse(table) {
             Ok(root) => root.into_inner(),
@@ -209,7 +230,6 @@ impl Import {
             self.error(line, invalid(problem, "remove or rename one of them"));
         }
     }
-
 }
 
 /// Returns whether a line, without its indentation, is `[[section]]`.
@@ -268,4 +288,3 @@ fn owner_of(table: &str, root: &DeTable<'_>) -> Result<(Name, bool), InvalidValu
     })?;
     Ok((ty::parse_name(name)?, section == "tenant"))
 }
-

@@ -1,7 +1,10 @@
 //! Reads tenants from a table whose headings are their keys, such as `name,profile,trunk.address`.
 
-use holdline_table::{PREVIEW_ROWS, Schema, SheetRow, Table, TableError, boolean, decimal, is_scientific, key_of, shortened};
 use holdline_model::tenant::MAX_TENANTS;
+use holdline_table::{
+    PREVIEW_ROWS, Schema, SheetRow, Table, TableError, boolean, decimal, is_scientific, key_of,
+    shortened,
+};
 use toml::Value;
 
 use super::import::{Import, ImportedRow};
@@ -42,27 +45,45 @@ impl Import {
     pub(super) fn read_sheet(&mut self, file: &[u8]) -> Result<(), TableError> {
         let known = headings();
         let is_heading = |key: &str| known.iter().any(|heading| key_of(heading) == key);
-        let schema = Schema { key: NAME, is_heading: &is_heading, is_record: &|_| false, max_rows: MAX_LINES };
+        let schema = Schema {
+            key: NAME,
+            is_heading: &is_heading,
+            is_record: &|_| false,
+            max_rows: MAX_LINES,
+        };
         let table = Table::open(file, &schema)?;
         let name = table.column(NAME)?.unwrap_or(0);
         let mut columns: Vec<Column> = Vec::new();
         for (index, key) in table.keys().iter().enumerate().filter(|(_, key)| !key.is_empty()) {
             let key = if index == name { "name" } else { key };
-            match known.iter().find(|heading| key_of(heading) == key).and_then(|heading| Column::new(index, heading)) {
+            match known
+                .iter()
+                .find(|heading| key_of(heading) == key)
+                .and_then(|heading| Column::new(index, heading))
+            {
                 Some(column) => {
-                    if let Some(other) = columns.iter().find(|other| (other.section, &other.path) == (column.section, &column.path)) {
-                        return Err(TableError::RepeatedColumn(table.heading(other.index), table.heading(index)));
+                    if let Some(other) = columns.iter().find(|other| {
+                        (other.section, &other.path) == (column.section, &column.path)
+                    }) {
+                        return Err(TableError::RepeatedColumn(
+                            table.heading(other.index),
+                            table.heading(index),
+                        ));
                     }
                     columns.push(column);
                 }
                 None => {
                     let line = table.header_line().unwrap_or(1) as usize;
-                    check_unknown(&table.heading(index), &known).unwrap_or_else(|error| self.error(line, error));
+                    check_unknown(&table.heading(index), &known)
+                        .unwrap_or_else(|error| self.error(line, error));
                 }
             }
         }
-        let mut records = table.records(&columns.iter().map(|column| column.index).collect::<Vec<_>>());
-        while !self.is_over() && let Some(row) = records.next_row()? {
+        let mut records =
+            table.records(&columns.iter().map(|column| column.index).collect::<Vec<_>>());
+        while !self.is_over()
+            && let Some(row) = records.next_row()?
+        {
             if let Err(error) = self.read_record(&table, &columns, row) {
                 self.error(row.line as usize, error);
             }
@@ -71,10 +92,16 @@ impl Import {
         Ok(())
     }
 
-    fn read_record(&mut self, table: &Table<'_>, columns: &[Column], row: &SheetRow) -> Result<(), InvalidValue> {
+    fn read_record(
+        &mut self,
+        table: &Table<'_>,
+        columns: &[Column],
+        row: &SheetRow,
+    ) -> Result<(), InvalidValue> {
         let line = row.line as usize;
         let cells = || columns.iter().filter(|column| !row.cell(column.index).is_empty());
-        let name = cells().find(|column| column.section == ConfigSection::Tenant && column.path == "name");
+        let name =
+            cells().find(|column| column.section == ConfigSection::Tenant && column.path == "name");
         let name = name.ok_or_else(|| invalid("the line has no name", "name its tenant"))?;
         let tenant = ty::parse_name(row.cell(name.index))?;
         let mut shown = Vec::new();
@@ -83,11 +110,17 @@ impl Import {
             let mut keys = Vec::new();
             for column in own() {
                 let value = column.value(row).map_err(|cause| {
-                    let problem = format!("column {:?}: {:?}", table.heading(column.index), shortened(row.cell(column.index)));
+                    let problem = format!(
+                        "column {:?}: {:?}",
+                        table.heading(column.index),
+                        shortened(row.cell(column.index))
+                    );
                     invalid(problem, cause)
                 })?;
                 keys.push(format!("{} = {value}\n", column.path));
-                shown.extend((self.understood.len() < PREVIEW_ROWS).then(|| column.describe(&value)));
+                shown.extend(
+                    (self.understood.len() < PREVIEW_ROWS).then(|| column.describe(&value)),
+                );
             }
             if keys.is_empty() {
                 continue;
@@ -109,7 +142,8 @@ impl Import {
                 row.line = line;
             }
         }
-        self.understood.extend((!shown.is_empty()).then(|| format!("line {line}: {}", shown.join(", "))));
+        self.understood
+            .extend((!shown.is_empty()).then(|| format!("line {line}: {}", shown.join(", "))));
         Ok(())
     }
 }
@@ -134,11 +168,16 @@ fn headings() -> Vec<String> {
 fn check_unknown(heading: &str, known: &[String]) -> Result<(), InvalidValue> {
     let key = key_of(heading);
     let is_section = |word: &str| SECTIONS.iter().skip(1).any(|section| section.header() == word);
-    let is_sensitive = key.split('_').any(|word| is_section(word) || SENSITIVE.split(' ').any(|known| known == word));
+    let is_sensitive = key
+        .split('_')
+        .any(|word| is_section(word) || SENSITIVE.split(' ').any(|known| known == word));
     let near = nearest(&key, known.iter().map(String::as_str));
     let fix = match near {
         Some(near) => format!("did you mean {near:?}? Otherwise remove the column"),
-        None if is_sensitive => "rename it to a key such as credit_limit, channels or trunk.address, or remove it".to_owned(),
+        None if is_sensitive => {
+            "rename it to a key such as credit_limit, channels or trunk.address, or remove it"
+                .to_owned()
+        }
         None => return Ok(()),
     };
     Err(invalid(format!("unknown column {heading:?}"), fix))
@@ -162,7 +201,12 @@ impl Column {
             Some((SECTIONS.into_iter().find(|section| section.header() == header)?, path))
         });
         let (section, path) = prefixed.unwrap_or((ConfigSection::Tenant, heading));
-        Some(Self { index, section, path: path.to_owned(), key: ConfigKey::find(section.keys(), path)? })
+        Some(Self {
+            index,
+            section,
+            path: path.to_owned(),
+            key: ConfigKey::find(section.keys(), path)?,
+        })
     }
 
     /// Returns the value of a cell. Lists and tables are written as on the command line.
@@ -174,27 +218,42 @@ impl Column {
             return Ok(self.section.read_value(&self.path, text));
         }
         if is_scientific(cell) && cell.contains(['.', ',']) {
-            return Err("a spreadsheet has rounded the digits: format the column as text".to_owned());
+            return Err(
+                "a spreadsheet has rounded the digits: format the column as text".to_owned()
+            );
         }
         if type_name.starts_with("boolean") {
             return boolean(cell).map(Value::from).ok_or_else(|| "write true or false".to_owned());
         }
         let is_money = type_name.starts_with("amount");
-        let is_numeric = cell.contains(|c: char| c.is_ascii_digit()) && !cell.contains(char::is_alphabetic);
+        let is_numeric =
+            cell.contains(|c: char| c.is_ascii_digit()) && !cell.contains(char::is_alphabetic);
         if !(is_numeric && (is_money || *is_literal)) || cell.starts_with(['{', '[', '-']) {
-            return Ok(if *is_literal { self.section.read_value(&self.path, cell) } else { text.into() });
+            return Ok(if *is_literal {
+                self.section.read_value(&self.path, cell)
+            } else {
+                text.into()
+            });
         }
         let number = decimal(cell).map_err(|cause| cause.to_string())?;
         // A float would round an amount with many digits.
-        Ok(if is_money && number.len() > 15 { number.into() } else { self.section.read_value(&self.path, &number) })
+        Ok(if is_money && number.len() > 15 {
+            number.into()
+        } else {
+            self.section.read_value(&self.path, &number)
+        })
     }
 
     fn describe(&self, value: &Value) -> String {
         let is_own = self.section == ConfigSection::Tenant;
-        let section = (!is_own).then(|| format!("{}.", self.section.header())).unwrap_or_default();
+        let section = if is_own { String::new() } else { format!("{}.", self.section.header()) };
         let line = format!("{} = {value}", self.path);
         // Only the names of keys and the values of the tenant's own are free of secrets.
-        let is_safe = is_own && self.key.keys.is_empty() && !self.path.contains(['.']) || matches!(self.path.as_str(), "name" | "address");
-        format!("{section}{}", if is_safe { shortened(&line) } else { format!("{} = …", self.path) })
+        let is_safe = is_own && self.key.keys.is_empty() && !self.path.contains(['.'])
+            || matches!(self.path.as_str(), "name" | "address");
+        format!(
+            "{section}{}",
+            if is_safe { shortened(&line) } else { format!("{} = …", self.path) }
+        )
     }
 }

@@ -3,7 +3,9 @@
 
 use std::collections::BTreeMap;
 
-use holdline_deck::{Column, DateOrder, DecimalMark, DeckLayout, DialPrefix, Headings, Markup, Price, SpecialPrice};
+use holdline_deck::{
+    Column, DateOrder, DecimalMark, DeckLayout, DialPrefix, Headings, Markup, Price, SpecialPrice,
+};
 use holdline_model::deck::RatesId;
 use holdline_model::{Money, Name};
 use holdline_routing::{Policy, TrunkGroup};
@@ -164,7 +166,8 @@ pub(super) fn read(
     let percent = markup(table, "markup_percent", markup_percent);
     let per_minute = markup(table, "markup_per_minute", markup_per_minute);
     let prices = special_prices(table, prices.unwrap_or_default());
-    let markups = base.as_ref().map(|_| Markup { percent, per_minute, prices }).into_iter().collect();
+    let markups =
+        base.as_ref().map(|_| Markup { percent, per_minute, prices }).into_iter().collect();
     for key in ["trunks", "inbound_trunks", "rates", "exchange_rate"] {
         table.at_most_one("base", key);
     }
@@ -206,14 +209,20 @@ fn markup(table: &Table<'_>, key: &str, amount: Option<Money>) -> Price {
     price.unwrap_or_default()
 }
 
-fn special_prices(table: &Table<'_>, listed: BTreeMap<String, SpecialPrice>) -> Vec<(DialPrefix, SpecialPrice)> {
+fn special_prices(
+    table: &Table<'_>,
+    listed: BTreeMap<String, SpecialPrice>,
+) -> Vec<(DialPrefix, SpecialPrice)> {
     table.requires("prices", "base");
     let mut prices = BTreeMap::new();
     for (text, price) in listed {
         match text.parse::<DialPrefix>().map(|prefix| prices.insert(prefix, price)) {
             Ok(None) => {}
-            Ok(Some(_)) => table.error("prices", invalid(format!("{text:?} is listed twice"), "remove one")),
-            Err(error) => table.error("prices", invalid(format!("{text:?} is not a prefix"), error.to_string())),
+            Ok(Some(_)) => {
+                table.error("prices", invalid(format!("{text:?} is listed twice"), "remove one"))
+            }
+            Err(error) => table
+                .error("prices", invalid(format!("{text:?} is not a prefix"), error.to_string())),
         }
     }
     prices.into_iter().collect()

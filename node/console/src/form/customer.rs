@@ -235,7 +235,10 @@ pub(super) fn import_layout() -> Layout {
     let hint = "CSV or XLSX with columns such as `name,description,profile,trunk.name,trunk.address`, or \
                 TOML. If a line has an error, nothing is changed.";
     let fields = vec![
-        Field::new("file", "File").input(Input::File(".csv,.tsv,.txt,.xlsx,.toml")).required().hint(hint),
+        Field::new("file", "File")
+            .input(Input::File(".csv,.tsv,.txt,.xlsx,.toml"))
+            .required()
+            .hint(hint),
         Field::new("replace", "Replace customers that exist").input(Input::Check),
     ];
     Layout { title: "Import customers".to_owned(), fields, ..Layout::default() }
@@ -255,5 +258,11 @@ pub(super) async fn import(
 
 fn imported(changed: TenantsChangedView) -> Outcome {
     let TenantsChangedView { changes, effects, warnings, understood, .. } = changed;
-    Outcome { changes, effects, warnings, details: super::understood(&understood), ..Outcome::default() }
+    Outcome {
+        changes,
+        effects,
+        warnings,
+        details: super::understood(&understood),
+        ..Outcome::default()
+    }
 }

@@ -2,7 +2,9 @@
 
 use axum::body::Body;
 use holdline_api as api;
-use holdline_api::{DeckChangedView, DeckFileView, DeckQuery, Grid, Name, PriceChangesView, Problem};
+use holdline_api::{
+    DeckChangedView, DeckFileView, DeckQuery, Grid, Name, PriceChangesView, Problem,
+};
 use maud::{Html, html};
 
 use super::field::{Field, Input};
@@ -44,10 +46,16 @@ pub(super) async fn layout(user: &ConsoleUser, name: &str) -> Result<Layout, Pro
             .hint("Of peak hours and effective dates, such as `Europe/Berlin`."),
         Field::new("peak", "Peak hours").hint("Such as `mon-fri 07:00-19:00`."),
         Field::new("sheet", "Sheet").hint("Of a workbook, if the wrong one is detected."),
-        Field::new("ignore", "Ignore a column").hint("Its heading, or several as JSON: `[\"Buy rate\", \"Grace\"]`."),
+        Field::new("ignore", "Ignore a column")
+            .hint("Its heading, or several as JSON: `[\"Buy rate\", \"Grace\"]`."),
         Field::new("increment", "Increment").hint("For the rows that state none, such as `60/1`."),
-        Field::new("scale", "Scale").hint("Converts the prices to whole units, such as `0.01` for cents."),
-        Field::new("decimal", "Prices such as 1,250").choice(&[("", "detect"), ("point", "decimal point"), ("comma", "decimal comma")]),
+        Field::new("scale", "Scale")
+            .hint("Converts the prices to whole units, such as `0.01` for cents."),
+        Field::new("decimal", "Prices such as 1,250").choice(&[
+            ("", "detect"),
+            ("point", "decimal point"),
+            ("comma", "decimal comma"),
+        ]),
         Field::new("country_code", "Country code").hint("Is put before every prefix."),
         Field::new("exchange_rate", "Exchange rate")
             .hint("The value of one unit of the deck's currency."),

@@ -114,5 +114,11 @@ fn query(draft: &Draft) -> NumberChangeQuery {
 pub(super) fn outcome(changed: NumbersChangedView, command: String) -> Outcome {
     let has_effect = [changed.added, changed.changed, changed.removed] != [0; 3];
     let changes = has_effect.then(|| changed.summary()).into_iter().collect();
-    Outcome { changes, details: super::understood(&changed.understood), effects: changed.effects, command, ..Outcome::default() }
+    Outcome {
+        changes,
+        details: super::understood(&changed.understood),
+        effects: changed.effects,
+        command,
+        ..Outcome::default()
+    }
 }

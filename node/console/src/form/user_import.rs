@@ -18,7 +18,11 @@ pub(super) fn layout() -> Layout {
     Layout { title: "Import users".to_owned(), fields, ..Layout::default() }
 }
 
-pub(super) async fn submit(user: &ConsoleUser, draft: &Draft, file: Body) -> Result<Outcome, Problem> {
+pub(super) async fn submit(
+    user: &ConsoleUser,
+    draft: &Draft,
+    file: Body,
+) -> Result<Outcome, Problem> {
     let replace = draft.is_set("replace");
     let query = UserImportQuery { replace, dry_run: draft.is_plan, yes: draft.is_set("yes") };
     let view = user.client.upload(api::import_users(&query), file).await?;

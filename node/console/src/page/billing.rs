@@ -4,7 +4,9 @@ use axum::body::Body;
 use axum::extract::Query;
 use axum::response::Response;
 use holdline_api as api;
-use holdline_api::{ExportFormat, ExportQuery, Grid, Problem, SummaryParams, SummaryRowView, SummaryView, time};
+use holdline_api::{
+    ExportFormat, ExportQuery, Grid, Problem, SummaryParams, SummaryRowView, SummaryView, time,
+};
 use maud::{Html, html};
 use serde::Deserialize;
 
@@ -13,12 +15,16 @@ use crate::client::ConsoleUser;
 use crate::list::List;
 use crate::problem::malformed;
 use crate::text::{given, grouped, with_options, with_query};
-use crate::widget::{Tone, card, download, failure, filter_form, heading, money, notice, omitted, render, tenant_field, tile};
+use crate::widget::{
+    Tone, card, download, failure, filter_form, heading, money, notice, omitted, render,
+    tenant_field, tile,
+};
 
 /// The download has all rows.
 const MAX_ROWS: usize = 200;
 
-const AMOUNTS: [&str; 7] = ["Answered", "Minutes", "Billed seconds", "Price", "Cost", "Margin", "Currency"];
+const AMOUNTS: [&str; 7] =
+    ["Answered", "Minutes", "Billed seconds", "Price", "Cost", "Margin", "Currency"];
 
 /// Selects a download.
 #[derive(Default, Deserialize)]
@@ -34,11 +40,15 @@ pub(super) async fn page(user: &ConsoleUser, query: &PageQuery) -> Html {
     let this_month = format!("{:.7}", time::format(user.now()));
     let month = given(query.month.trim()).unwrap_or(this_month);
     let tenant = query.tenant.trim();
-    let report = |by: &str| Report { month: month.clone(), tenant: tenant.to_owned(), by: by.to_owned() };
-    let filter = filter_form("billing", &html! {
-        label { "Month" input type="month" name="month" value=(month) placeholder="2026-12"; }
-        (tenant_field(&user.identity, tenant))
-    });
+    let report =
+        |by: &str| Report { month: month.clone(), tenant: tenant.to_owned(), by: by.to_owned() };
+    let filter = filter_form(
+        "billing",
+        &html! {
+            label { "Month" input type="month" name="month" value=(month) placeholder="2026-12"; }
+            (tenant_field(&user.identity, tenant))
+        },
+    );
     let customers = report("tenant").summary(user).await;
     let carriers = match user.identity.tenant {
         None => Some(report("carrier").summary(user).await),
@@ -65,7 +75,7 @@ fn totals(summary: &SummaryView) -> Html {
         @if let Some(why) = &summary.incomplete { (notice(Tone::Warn, &format!("these totals are incomplete: {why}"), "")) }
         @for total in &summary.totals { dl.tiles {
             (tile("Answered calls", grouped(total.answered), format!("days are in {}", summary.time_zone)))
-            (tile("Price", money(total.price, total.currency), (total.unpriced > 0).then(|| format!("{} calls have none", total.unpriced)).unwrap_or_default()))
+            (tile("Price", money(total.price, total.currency), html! { @if total.unpriced > 0 { (total.unpriced) " calls have none" } }))
             @if let Some((cost, margin)) = total.cost.zip(total.margin) {
                 (tile("Cost", money(cost, total.currency), ""))
                 (tile("Margin", money(margin, total.currency), ""))
@@ -76,13 +86,20 @@ fn totals(summary: &SummaryView) -> Html {
 
 impl Report {
     fn period(&self) -> Result<(Option<String>, Option<String>), Problem> {
-        let (first, next) = time::month(&self.month).ok_or_else(|| malformed("the month is not of the form 2026-12"))?;
+        let (first, next) = time::month(&self.month)
+            .ok_or_else(|| malformed("the month is not of the form 2026-12"))?;
         Ok((Some(first), Some(next)))
     }
 
     async fn summary(&self, user: &ConsoleUser) -> Result<SummaryView, Problem> {
         let (from, to) = self.period()?;
-        let query = SummaryParams { by: given(&self.by), from, to, tenant: given(&self.tenant), ..SummaryParams::default() };
+        let query = SummaryParams {
+            by: given(&self.by),
+            from,
+            to,
+            tenant: given(&self.tenant),
+            ..SummaryParams::default()
+        };
         user.read(api::summarize_cdrs(&query)).await
     }
 
@@ -105,24 +122,46 @@ impl Report {
             });
         }
         let options = [("by", by.as_str()), ("month", month), ("tenant", tenant)];
-        card(title, &with_options("cdr summary", &options), &html! {
-            (list.render_or("No calls ended in this month."))
-            (omitted(more))
-            div.more.actions { (download("Download CSV", &with_query("billing.csv", &options), &format!("{month}-by-{by}.csv"))) }
-        })
+        card(
+            title,
+            &with_options("cdr summary", &options),
+            &html! {
+                (list.render_or("No calls ended in this month."))
+                (omitted(more))
+                div.more.actions { (download("Download CSV", &with_query("billing.csv", &options), &format!("{month}-by-{by}.csv"))) }
+            },
+        )
     }
 }
 
-pub(crate) async fn totals_csv(user: ConsoleUser, Query(report): Query<Report>, body: Body) -> Result<(axum::http::StatusCode, String), Problem> {
+pub(crate) async fn totals_csv(
+    user: ConsoleUser,
+    Query(report): Query<Report>,
+    body: Body,
+) -> Result<(axum::http::StatusCode, String), Problem> {
     let _turn = user.form(body).await?;
     let summary = report.summary(&user).await?;
-    let status = if summary.incomplete.is_some() { axum::http::StatusCode::PARTIAL_CONTENT } else { axum::http::StatusCode::OK };
+    let status = if summary.incomplete.is_some() {
+        axum::http::StatusCode::PARTIAL_CONTENT
+    } else {
+        axum::http::StatusCode::OK
+    };
     Ok((status, report.grid(&summary.rows).csv()))
 }
 
-pub(crate) async fn statement_csv(user: ConsoleUser, Query(report): Query<Report>, body: Body) -> Result<Response, Problem> {
+pub(crate) async fn statement_csv(
+    user: ConsoleUser,
+    Query(report): Query<Report>,
+    body: Body,
+) -> Result<Response, Problem> {
     drop(user.form(body).await?);
     let (from, to) = report.period()?;
-    let query = ExportQuery { format: ExportFormat::Statement, from, to, tenant: given(&report.tenant), ..ExportQuery::default() };
+    let query = ExportQuery {
+        format: ExportFormat::Statement,
+        from,
+        to,
+        tenant: given(&report.tenant),
+        ..ExportQuery::default()
+    };
     user.client.stream(api::export_cdrs(&query)).await
 }

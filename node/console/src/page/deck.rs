@@ -12,7 +12,9 @@ use crate::client::ConsoleUser;
 use crate::form::Form;
 use crate::list::List;
 use crate::text::{given, grouped, quoted, with_options, with_query};
-use crate::widget::{Tone, badge, card, download, failure, filter_form, heading, next_page, render, search_field};
+use crate::widget::{
+    Tone, badge, card, download, failure, filter_form, heading, next_page, render, search_field,
+};
 
 pub(crate) fn url(name: &str) -> String {
     with_query("#/decks/show", &[("name", name)])
@@ -25,10 +27,16 @@ pub(super) async fn page(user: &ConsoleUser, query: &PageQuery) -> Html {
         Err(problem) => return failure(&problem),
     };
     let search = query.search.trim();
-    let wanted = DeckRowsQuery { search: given(search), limit: Some(PAGE_ROWS), cursor: given(&query.cursor) };
-    let rates = render(&user.read(api::list_deck_rates(name, &wanted)).await, |page| html! {
-        (list(user, &deck, &page.items))
-        (next_page("decks/show", &[("name", name), ("search", search)], "cursor", page.next.as_deref()))
+    let wanted = DeckRowsQuery {
+        search: given(search),
+        limit: Some(PAGE_ROWS),
+        cursor: given(&query.cursor),
+    };
+    let rates = render(&user.read(api::list_deck_rates(name, &wanted)).await, |page| {
+        html! {
+            (list(user, &deck, &page.items))
+            (next_page("decks/show", &[("name", name), ("search", search)], "cursor", page.next.as_deref()))
+        }
     });
     let buttons = html! {
         (Form::DeckPrice.button(user, "Set a price", name))
@@ -36,7 +44,11 @@ pub(super) async fn page(user: &ConsoleUser, query: &PageQuery) -> Html {
         (download("Download CSV", &format!("deck/{name}"), &format!("{name}.csv")))
     };
     let title = match &deck.base {
-        Some(base) => format!("{} prefixes from {base}, {} with a special price", grouped(deck.prefixes as u64), deck.special_prices),
+        Some(base) => format!(
+            "{} prefixes from {base}, {} with a special price",
+            grouped(deck.prefixes as u64),
+            deck.special_prices
+        ),
         None => format!("{} prefixes", grouped(deck.prefixes as u64)),
     };
     html! {
@@ -52,14 +64,23 @@ pub(super) async fn page(user: &ConsoleUser, query: &PageQuery) -> Html {
 fn list(user: &ConsoleUser, deck: &DeckView, rows: &[DeckRowView]) -> Html {
     let grid = Grid::new(rows).only(&["Prefix", "Destination", "Price", "Effective", "Expires"]);
     List::with_columns(rows, grid.without_empty(&["Effective", "Expires"]), user.now())
-        .cell("Price", |row, terms| html! { (terms) @if row.special { " " (badge(Tone::Good, "special")) } })
-        .actions(|row| html! { @if row.price.is_some() {
-            (Form::DeckPrice.button(user, "Edit", &format!("{}/{}", deck.name, row.prefix)))
-        } })
+        .cell(
+            "Price",
+            |row, terms| html! { (terms) @if row.special { " " (badge(Tone::Good, "special")) } },
+        )
+        .actions(|row| {
+            html! { @if row.price.is_some() {
+                (Form::DeckPrice.button(user, "Edit", &format!("{}/{}", deck.name, row.prefix)))
+            } }
+        })
         .render_or("No rate matches.")
 }
 
-pub(crate) async fn csv(user: ConsoleUser, Path(name): Path<String>, body: Body) -> Result<Response, Problem> {
+pub(crate) async fn csv(
+    user: ConsoleUser,
+    Path(name): Path<String>,
+    body: Body,
+) -> Result<Response, Problem> {
     drop(user.form(body).await?);
     user.client.stream(api::export_deck(&name, &DeckExportQuery::default())).await
 }

@@ -21,7 +21,9 @@ impl LeaderLoop {
             for rates in all.iter().take(if drops.is_empty() { 0 } else { all.len() }) {
                 let first = state.keyed::<RatesChunk>(&rates.id.chunk_key(0))?;
                 let root = first.and_then(|chunk| RateTable::root_of(&chunk.0));
-                drops.retain(|drop| !matches!(drop, DeckCommand::Drop { seen, .. } if Some(seen.id) == root));
+                drops.retain(
+                    |drop| !matches!(drop, DeckCommand::Drop { seen, .. } if Some(seen.id) == root),
+                );
             }
             Ok::<_, StateError>(drops.pop())
         };

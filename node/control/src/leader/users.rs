@@ -20,15 +20,22 @@ impl LeaderLoop {
         // A read error also fails the next import, which reports it.
         let Ok(Ok(imports)) = holdline_raft::offload(&self.tasks, scan).await else { return };
         let is_idle = |import: &UserImport| {
-            now.since(import.touched_at) >= if import.is_moving() { MOVE_IDLE_MS } else { STAGED_IDLE_MS }
+            now.since(import.touched_at)
+                >= if import.is_moving() { MOVE_IDLE_MS } else { STAGED_IDLE_MS }
         };
-        let Some(import) = imports.into_iter().map(|(_, import)| import).find(is_idle) else { return };
+        let Some(import) = imports.into_iter().map(|(_, import)| import).find(is_idle) else {
+            return;
+        };
         let UserImport { change, moved, chunks, .. } = import;
-        let moves = (moved..chunks).take(if import.is_moving() { MOVED_AT_ONCE } else { 0 });
-        let moves = moves.map(|index| UserImportCommand::Move { change, index, at: now });
-        let discard = (!import.is_moving()).then_some(UserImportCommand::Discard { change });
-        for step in moves.chain(discard) {
-            self.propose(Command::UserImport(Box::new(step)), "finish an import of users").await;
+        if !import.is_moving() {
+            let discard = Command::UserImport(Box::new(UserImportCommand::Discard { change }));
+            self.propose(discard, "discard an import of users").await;
+            return;
+        }
+        for index in (moved..chunks).take(MOVED_AT_ONCE) {
+            let step =
+                Command::UserImport(Box::new(UserImportCommand::Move { change, index, at: now }));
+            self.propose(step, "finish an import of users").await;
         }
     }
 }

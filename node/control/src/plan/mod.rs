@@ -498,7 +498,11 @@ fn removed_prefixes(
         effects.extend(lost.map(|lost| format!("removes {lost} from deck \"{}\"", was.name)));
         // A markup follows its base, which is named.
         effects.extend((tenfold > 0 && was.base.is_none()).then(|| {
-            format!("changes the price of {} in deck \"{}\" tenfold or more", counted(tenfold, "prefix"), was.name)
+            format!(
+                "changes the price of {} in deck \"{}\" tenfold or more",
+                counted(tenfold, "prefix"),
+                was.name
+            )
         }));
     }
     Ok(effects)
@@ -601,7 +605,11 @@ fn lost_prefixes(
 }
 
 /// Like [`lost_prefixes`], and also returns the number of prefixes whose price changes tenfold.
-fn compared(old: Option<RatesId>, new: Option<RatesId>, context: &PlanContext) -> Result<(Option<String>, usize), ClusterApiError> {
+fn compared(
+    old: Option<RatesId>,
+    new: Option<RatesId>,
+    context: &PlanContext,
+) -> Result<(Option<String>, usize), ClusterApiError> {
     // An unreadable table must not prevent its replacement.
     let known = old.filter(|_| old != new).and_then(|id| Some((id, context.rates(id).ok()?)));
     let Some((id, whole)) = known else { return Ok((None, 0)) };
@@ -612,7 +620,8 @@ fn compared(old: Option<RatesId>, new: Option<RatesId>, context: &PlanContext) -
     // A comparison reads every row, so it is repeated only if its result can differ.
     let is_constant = before.is_constant(context.utc, soon) && after.is_constant(context.utc, soon);
     let now = before.changes(after, context.utc);
-    let removed = now.removed.max(if is_constant { 0 } else { before.changes(after, soon).removed });
+    let removed =
+        now.removed.max(if is_constant { 0 } else { before.changes(after, soon).removed });
     let all = if removed > 0 { whole.priced_prefixes(context.utc) } else { 0 };
     let is_routine = removed * 100 <= all * ROUTINE_REMOVAL_PERCENT;
     Ok(((!is_routine).then(|| format!("{removed} of {all} prefixes")), now.tenfold))

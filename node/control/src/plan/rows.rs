@@ -20,7 +20,7 @@ const MAX_NAMED: usize = 5;
 #[derive(Clone, Debug)]
 pub(crate) struct Tables {
     pub(crate) tenants: TenantTable,
-    routing: Routing,
+    pub(crate) routing: Routing,
 }
 
 /// Returns the error for a change that contradicts the rows or the document.

@@ -238,7 +238,9 @@ impl<'a> Drafter<'a> {
         let imported = rows::split(file).map_err(PlanError::from)?;
         let added = imported.rows.iter().filter(|row| self.stored(&row.tenant).is_none()).count();
         if added > 0 && self.context.active.tenants.row_count() + added > MAX_TENANTS {
-            return Err(conflict(format!("{added} more tenants would exceed the limit of {MAX_TENANTS}")));
+            return Err(conflict(format!(
+                "{added} more tenants would exceed the limit of {MAX_TENANTS}"
+            )));
         }
         self.draft.understood = imported.understood;
         let count = imported.rows.len();

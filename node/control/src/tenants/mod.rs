@@ -203,7 +203,10 @@ impl Tenants {
     }
 
     /// Stages the chunks, unless there is only one. The guard removes them, unless they are committed.
-    async fn stage(&self, chunks: Vec<Vec<TenantEdit>>) -> Result<(Delivery, Option<DiscardOnDrop>), ClusterApiError> {
+    async fn stage(
+        &self,
+        chunks: Vec<Vec<TenantEdit>>,
+    ) -> Result<(Delivery, Option<DiscardOnDrop>), ClusterApiError> {
         if chunks.len() <= 1 {
             return Ok((Delivery::Direct(chunks.into_iter().flatten().collect()), None));
         }

@@ -34,19 +34,23 @@ impl TableBuilder {
         for &(line, prefix, count) in first {
             let own = rows.iter().skip(rows.partition_point(|row| row.prefix < prefix));
             let own = own.take_while(|row| row.prefix == prefix).filter(|row| row.line == line);
-            lines.extend(own.filter_map(|row| self.table.rate(row)).take(PREVIEW_ROWS).map(|rate| {
-                let more = (count > 1).then(|| format!(" and {} more", count - 1));
-                let name = Some(rate.destination()).filter(|name| !name.is_empty());
-                let dated = |word: &str, at| Some(format!(", {word} {}", crate::export::date(at)?));
-                let dates = [dated("from", rate.tariff.from), dated("until", rate.tariff.until)];
-                format!(
-                    "line {line}: {}{}{}: {rate}{}",
-                    super::outliers::named(prefix),
-                    more.unwrap_or_default(),
-                    name.map(|name| format!(" ({name})")).unwrap_or_default(),
-                    dates.into_iter().flatten().collect::<String>()
-                )
-            }));
+            lines.extend(own.filter_map(|row| self.table.rate(row)).take(PREVIEW_ROWS).map(
+                |rate| {
+                    let more = (count > 1).then(|| format!(" and {} more", count - 1));
+                    let name = Some(rate.destination()).filter(|name| !name.is_empty());
+                    let dated =
+                        |word: &str, at| Some(format!(", {word} {}", crate::export::date(at)?));
+                    let dates =
+                        [dated("from", rate.tariff.from), dated("until", rate.tariff.until)];
+                    format!(
+                        "line {line}: {}{}{}: {rate}{}",
+                        super::outliers::named(prefix),
+                        more.unwrap_or_default(),
+                        name.map(|name| format!(" ({name})")).unwrap_or_default(),
+                        dates.into_iter().flatten().collect::<String>()
+                    )
+                },
+            ));
         }
         lines
     }

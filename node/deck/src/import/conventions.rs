@@ -4,10 +4,12 @@
 use holdline_types::{Millis, international};
 
 use super::header::SheetHeader;
-use holdline_table::{Sheet, SheetReader};
 use super::vocabulary::{self, CellWords};
 use super::{ImportError, ImportReport, cells, codes, dates};
-use crate::{Column, Currency, DateOrder, DecimalMark, DeckLayout, DeckZone, DialPrefix, Steps, ZoneOffset};
+use crate::{
+    Column, Currency, DateOrder, DecimalMark, DeckLayout, DeckZone, DialPrefix, Steps, ZoneOffset,
+};
+use holdline_table::{Sheet, SheetReader};
 
 /// The conventions by which the cells of a file are parsed.
 #[derive(Debug)]
@@ -82,7 +84,8 @@ impl Conventions {
             Some(stated) => Some((if stated == DecimalMark::Comma { ',' } else { '.' }, true)),
             None if survey.commas > survey.points => Some((',', false)),
             // Where a point separates thousands, a comma does not separate cells.
-            None => (survey.points > 0 || header.delimiter == b',' || sheet.name.is_some()).then_some(('.', false)),
+            None => (survey.points > 0 || header.delimiter == b',' || sheet.name.is_some())
+                .then_some(('.', false)),
         };
         if decimal_mark == Some((',', false)) {
             report.guesses.push("prices use a decimal comma".to_owned());
@@ -261,7 +264,8 @@ impl SheetSurvey {
             [Some(_), None] => self.day_first += 1,
             [None, Some(_)] => self.month_first += 1,
             [one, other] if one != other => {
-                self.ambiguous = self.ambiguous.take().max(Some((one.max(other), super::shortened(cell))));
+                self.ambiguous =
+                    self.ambiguous.take().max(Some((one.max(other), super::shortened(cell))));
             }
             _ => {}
         }
@@ -312,9 +316,9 @@ impl SheetSurvey {
             .or_else(|| "USD".parse().ok().filter(|_| header.has(Column::Interstate)));
         match &found {
             Some(currency) => report.guesses.push(format!("prices are in {currency}")),
-            None => report
-                .doubts
-                .push("the file does not state a currency: use --currency".to_owned()),
+            None => {
+                report.doubts.push("the file does not state a currency: use --currency".to_owned())
+            }
         }
         report.layout.currency = found;
         Ok(found)

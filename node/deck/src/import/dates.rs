@@ -27,7 +27,11 @@ impl DateReader {
             self.order = match both_ways(cell) {
                 [Some(_), None] => Some(DateOrder::DayFirst),
                 [None, Some(_)] => Some(DateOrder::MonthFirst),
-                _ => cell.split(' ').next().is_some_and(|day| day.contains('.')).then_some(DateOrder::DayFirst),
+                _ => cell
+                    .split(' ')
+                    .next()
+                    .is_some_and(|day| day.contains('.'))
+                    .then_some(DateOrder::DayFirst),
             };
         }
     }
@@ -36,7 +40,10 @@ impl DateReader {
     #[must_use]
     pub fn read(&self, cell: &str) -> Option<Millis> {
         let with = |order| read(cell, order, &self.zone, false);
-        self.order.map_or_else(|| with(DateOrder::DayFirst).filter(|at| with(DateOrder::MonthFirst) == Some(*at)), with)
+        self.order.map_or_else(
+            || with(DateOrder::DayFirst).filter(|at| with(DateOrder::MonthFirst) == Some(*at)),
+            with,
+        )
     }
 }
 

@@ -216,7 +216,8 @@ impl RowError {
 
 impl fmt::Display for RowError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let column = self.column.as_ref().map(|name| format!(", column {name:?}")).unwrap_or_default();
+        let column =
+            self.column.as_ref().map(|name| format!(", column {name:?}")).unwrap_or_default();
         write!(f, "line {}{column}: {:?}: {}", self.line, self.value, self.problem)
     }
 }

@@ -6,11 +6,11 @@ use std::collections::BTreeMap;
 use holdline_types::international;
 
 use super::cells::is_decimal;
-use holdline_table::{Sheet, SheetReader, SheetRow};
 use super::variants::{self, Amount, VariantCell};
 use super::vocabulary::{CellWords, HeadingKind, IRRELEVANT};
 use super::{ImportError, cells, codes, dates, shortened};
 use crate::{Column, DeckLayout};
+use holdline_table::{Sheet, SheetReader, SheetRow};
 
 /// The header row of a file and the columns that it maps.
 #[derive(Debug, Default)]
@@ -156,7 +156,11 @@ impl SheetHeader {
         let kinds = others.filter_map(|(index, heading)| {
             let (kind, rank) =
                 CellWords::of(&heading.replace(['$', '€', '£'], " usd ")).heading()?;
-            fits(kind, rank, rows.iter().map(|row| row.cell(index))).then_some((Reverse(rank), index, kind))
+            fits(kind, rank, rows.iter().map(|row| row.cell(index))).then_some((
+                Reverse(rank),
+                index,
+                kind,
+            ))
         });
         let mut kinds: Vec<_> = kinds.collect();
         // Prefer a rate column that contains prices: "Rate Plan" does not.
@@ -227,7 +231,8 @@ impl SheetHeader {
             cell.chars().all(char::is_alphabetic) && CellWords::of(cell).status().is_some()
         };
         for index in self.unused() {
-            let is_relevant = !CellWords::of(&self.name(index)).has(IRRELEVANT) && !self.dismissed.contains(&index);
+            let is_relevant = !CellWords::of(&self.name(index)).has(IRRELEVANT)
+                && !self.dismissed.contains(&index);
             if is_relevant && rows.iter().any(|row| is_status(row.cell(index))) {
                 self.columns.entry(Column::Status).or_default().push(index);
             }
@@ -337,7 +342,10 @@ fn fits<'a>(kind: HeadingKind, rank: u8, cells: impl Iterator<Item = &'a str>) -
         HeadingKind::Holds(Column::Minimum | Column::Increment) => {
             !cells.all(|cell| is_decimal(cell) && cell.starts_with('0'))
         }
-        HeadingKind::Holds(_) | HeadingKind::CountryCode | HeadingKind::AreaCode | HeadingKind::Exchange => true,
+        HeadingKind::Holds(_)
+        | HeadingKind::CountryCode
+        | HeadingKind::AreaCode
+        | HeadingKind::Exchange => true,
     }
 }
 

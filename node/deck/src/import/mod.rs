@@ -134,7 +134,8 @@ impl Importer<'_> {
         if !is_workbook(file) {
             return self.import_sheet(&Sheet::of_text(file)?);
         }
-        let Worksheet { sheet, others, rows } = workbook::read(file, &self.layout, &|| self.proceed().is_err())?;
+        let Worksheet { sheet, others, rows } =
+            workbook::read(file, &self.layout, &|| self.proceed().is_err())?;
         let name = sheet.name.clone().unwrap_or_default();
         let mut imported = self.import_sheet(&sheet).map_err(|mut error| {
             if let ImportError::Rows { errors, .. } = &mut error {
@@ -149,7 +150,8 @@ impl Importer<'_> {
         })?;
         let ImportReport { doubts, warnings, .. } = &mut imported.report;
         if !others.is_empty() {
-            let findings = if others.iter().any(|name| workbook::is_main(name)) { doubts } else { warnings };
+            let findings =
+                if others.iter().any(|name| workbook::is_main(name)) { doubts } else { warnings };
             findings.push(format!("besides the sheet {name:?}, {others:?} also seem to have rates: choose one with --sheet"));
         }
         Ok(imported)
@@ -158,29 +160,47 @@ impl Importer<'_> {
     fn import_sheet(&self, sheet: &Sheet<'_>) -> Result<DeckImport, ImportError> {
         let header = SheetHeader::find(sheet, &self.layout)?;
         let lines = sheet.count_lines(MAX_RATES)?;
-        let mut report = ImportReport::new(self.layout.clone(), &sheet.describe(header.delimiter), &header);
+        let mut report =
+            ImportReport::new(self.layout.clone(), &sheet.describe(header.delimiter), &header);
         let conventions = Conventions::of(sheet, &header, self.now, &mut report)?;
         let builder = self.read_rows(&sheet.text, lines, &header, &conventions, &mut report)?;
         self.complete(builder, conventions.stated_date(), report)
     }
 
     /// Adds what stays of the previous deck, and compares the two.
-    fn complete(&self, mut builder: TableBuilder, stated: Option<Millis>, mut report: ImportReport) -> Result<DeckImport, ImportError> {
+    fn complete(
+        &self,
+        mut builder: TableBuilder,
+        stated: Option<Millis>,
+        mut report: ImportReport,
+    ) -> Result<DeckImport, ImportError> {
         builder.describe(self.now, &mut report);
         self.proceed()?;
         let layer = self.layer(&builder.table);
-        let part = self.before.zip(layer.as_ref()).map(|(old, _)| old.only(&builder.table.listed().collect::<Vec<_>>()));
+        let part = self
+            .before
+            .zip(layer.as_ref())
+            .map(|(old, _)| old.only(&builder.table.listed().collect::<Vec<_>>()));
         if let Some(before) = part.as_ref().or(self.before) {
             builder.carry_over(before, self.now, stated, self.is_merge, &mut report)?;
         }
         self.proceed()?;
         outliers::within(&builder.table, &mut report);
         let table = builder.table.linked();
-        let whole = self.before.zip(layer).map(|(old, layer)| RateTable { layer: Some(layer), ..old.overlaid(&table) });
-        let is_comparable = |old: &&RateTable| old.currency.is_none_or(|currency| Some(currency) == table.currency);
+        let whole = self
+            .before
+            .zip(layer)
+            .map(|(old, layer)| RateTable { layer: Some(layer), ..old.overlaid(&table) });
+        let is_comparable =
+            |old: &&RateTable| old.currency.is_none_or(|currency| Some(currency) == table.currency);
         if let Some(before) = self.before.filter(is_comparable) {
             let parts = [part.as_ref().unwrap_or(before), &table];
-            outliers::between([before, whole.as_ref().unwrap_or(&table)], parts, self.now, &mut report);
+            outliers::between(
+                [before, whole.as_ref().unwrap_or(&table)],
+                parts,
+                self.now,
+                &mut report,
+            );
         }
         self.proceed()?;
         Ok(DeckImport { table: whole.unwrap_or_else(|| table.compacted()), report })
@@ -190,7 +210,10 @@ impl Importer<'_> {
     fn layer(&self, file: &RateTable) -> Option<Layer> {
         let sizes = MAX_LAYER_ROWS..=MAX_RATES - MAX_LAYER_ROWS;
         let fits = |old: &&RateTable| sizes.contains(&old.rows.len()) && old.scopes == file.scopes;
-        let old = self.before.filter(|_| self.is_merge && file.rows.len() <= MAX_LAYER_ROWS).filter(fits)?;
+        let old = self
+            .before
+            .filter(|_| self.is_merge && file.rows.len() <= MAX_LAYER_ROWS)
+            .filter(fits)?;
         let root = self.stored_as?;
         let mut layer = old.layer.clone().unwrap_or(Layer { root, prefixes: Vec::new() });
         layer.prefixes.extend(file.listed());
@@ -207,7 +230,11 @@ impl Importer<'_> {
     /// Reports how calls are billed if the file has no increments.
     fn describe_steps(&self, stated: Option<Steps>, report: &mut ImportReport) {
         let steps = stated.unwrap_or(Steps::DEFAULT);
-        let mut old = self.before.iter().flat_map(|old| &old.tariffs).filter(|old| old.status == RateStatus::Priced);
+        let mut old = self
+            .before
+            .iter()
+            .flat_map(|old| &old.tariffs)
+            .filter(|old| old.status == RateStatus::Priced);
         let other = old.find(|old| Steps(old.minimum_s, old.increment_s) != steps);
         match other.filter(|_| stated.is_none()) {
             _ if self.is_merge && stated.is_none() => {
@@ -295,7 +322,9 @@ impl Importer<'_> {
             ));
         }
         if let Some(line) = parser.first_without_steps.filter(|_| has_steps) {
-            report.doubts.push(format!("line {line}: the row has no increment: add one, or use --increment"));
+            report.doubts.push(format!(
+                "line {line}: the row has no increment: add one, or use --increment"
+            ));
         }
         builder.table.scopes = parser.scopes.finish(report);
         builder.check(report)?;
@@ -356,10 +385,14 @@ impl ImportReport {
         if !unused.is_empty() {
             report.guesses.push(format!("ignored columns: {}", report.ignored.join(", ")));
         }
-        let is_zone = |index: &usize| header.name(*index).to_lowercase().replace([' ', '_'], "") == "timezone";
+        let is_zone = |index: &usize| {
+            header.name(*index).to_lowercase().replace([' ', '_'], "") == "timezone"
+        };
         let has_zone = report.layout.utc_offset.is_some() || report.layout.time_zone.is_some();
         unused.retain(|index| !header.dismissed.contains(index) && !header.empty.contains(index));
-        if let Some(zone) = unused.into_iter().find(is_zone).filter(|_| !has_zone && header.has(Column::Effective)) {
+        if let Some(zone) =
+            unused.into_iter().find(is_zone).filter(|_| !has_zone && header.has(Column::Effective))
+        {
             report.doubts.push(format!(
                 "line {}, column {:?}: the time zone of the dates is not read: give it with --time-zone or --utc-offset",
                 header.line,

@@ -78,7 +78,12 @@ fn ceiling(currency: Option<Currency>) -> Option<Price> {
 
 /// Flags the prefixes of either deck whose price changes by a large factor, now or on a later date.
 /// `parts` are the parts of both in which they can differ.
-pub(super) fn between([old, new]: [&RateTable; 2], parts: [&RateTable; 2], now: Millis, report: &mut ImportReport) {
+pub(super) fn between(
+    [old, new]: [&RateTable; 2],
+    parts: [&RateTable; 2],
+    now: Millis,
+    report: &mut ImportReport,
+) {
     let [old_part, new_part] = parts;
     let mut outliers = Outliers::default();
     let omitted = old_part.listed().filter(|prefix| new.rates_of(*prefix).next().is_none());

@@ -7,17 +7,15 @@ use holdline_types::Millis;
 
 use super::cells::is_blank;
 use super::conventions::Conventions;
-use super::units::Scales;
 use super::header::SheetHeader;
 use super::scopes::ScopeReader;
-use holdline_table::{SheetRow, boolean};
+use super::units::Scales;
 use super::variants::{self, Amount, Variant, VariantCell};
-use super::vocabulary::{
-    self, BLOCKED, CellWords, DEFAULT_DESTINATION, DELETED, ENABLED, TOTAL,
-};
+use super::vocabulary::{self, BLOCKED, CellWords, DEFAULT_DESTINATION, DELETED, ENABLED, TOTAL};
 use super::{ImportReport, MAX_CACHED_CELLS, RowError, RowProblem, cells, codes, dates};
 use crate::scope::Scopes;
 use crate::{Column, DialPrefix, Price, RateStatus, Steps, Tariff};
+use holdline_table::{SheetRow, boolean};
 
 /// Parses the rows of one file.
 pub(super) struct RowParser<'a> {
@@ -52,7 +50,8 @@ impl<'a> RowParser<'a> {
     ) -> Self {
         let is_flag = |index: &&usize| {
             let heading = CellWords::of(&header.name(**index));
-            (heading.has(BLOCKED) || heading.has(ENABLED)) && !heading.has("date* since from reason comment*")
+            (heading.has(BLOCKED) || heading.has(ENABLED))
+                && !heading.has("date* since from reason comment*")
         };
         Self {
             header,
@@ -99,7 +98,10 @@ impl<'a> RowParser<'a> {
             return whole(RowProblem::Truncated);
         }
         let is_clear = |cell: &str| {
-            is_blank(cell) || boolean(cell).is_some() || CellWords::of(cell).has(BLOCKED) || CellWords::of(cell).has(ENABLED)
+            is_blank(cell)
+                || boolean(cell).is_some()
+                || CellWords::of(cell).has(BLOCKED)
+                || CellWords::of(cell).has(ENABLED)
         };
         if let Some(index) = self.flags.iter().find(|index| !is_clear(row.cell(**index))) {
             return Err(self.invalid(row, *index, RowProblem::Flag));
@@ -156,7 +158,9 @@ impl<'a> RowParser<'a> {
             let joined = (self.conventions.is_npa_nxx && cell.len() == 7)
                 .then(|| cell.replace(['-', ' '], ""));
             let cell = range.as_deref().or(joined.as_deref()).unwrap_or(cell);
-            let error = |problem| RowError::new(row.line, cell, problem).in_column(&self.header.name(*index));
+            let error = |problem| {
+                RowError::new(row.line, cell, problem).in_column(&self.header.name(*index))
+            };
             if part > 0 && all == [DialPrefix::default()] && !cell.is_empty() {
                 return Err(error(RowProblem::NoCountry));
             }
@@ -267,7 +271,8 @@ impl<'a> RowParser<'a> {
                 let is_yes = boolean(cell) == Some(true) || words.has("yes y true 1 x ja");
                 let is_flagged = (heading.has(BLOCKED) && is_yes)
                     || words.begins_blocked()
-                    || (heading.has(ENABLED) && (boolean(cell) == Some(false) || words.has("no n false 0 nein")));
+                    || (heading.has(ENABLED)
+                        && (boolean(cell) == Some(false) || words.has("no n false 0 nein")));
                 // Longer text, such as "Calls without CLI are blocked", is a remark and not a
                 // status.
                 let stated = words.status().filter(|_| cell.split_whitespace().count() <= 3);
@@ -289,11 +294,14 @@ impl<'a> RowParser<'a> {
         let own = cells::decimal_mark(cell).filter(|_| cells::may_be_grouped(cell));
         let price = match (own, self.conventions.decimal_mark) {
             (Some(own), Some((mark, true))) if own != mark => cells::price(&cell.replace(own, "")),
-            (Some(own), mark) if mark.is_none_or(|(mark, _)| mark != own) => Err(RowProblem::AmbiguousPrice),
+            (Some(own), mark) if mark.is_none_or(|(mark, _)| mark != own) => {
+                Err(RowProblem::AmbiguousPrice)
+            }
             _ => cells::price(cell),
         };
         let price = price.map_err(|problem| self.invalid(row, index, problem))?;
-        self.check_currency(row, cell).map_err(|error| error.in_column(&self.header.name(index)))?;
+        self.check_currency(row, cell)
+            .map_err(|error| error.in_column(&self.header.name(index)))?;
         let (times, over) = self.scales.get(&index).copied().unwrap_or((1, 1));
         Ok(Some(price.scaled(times, over)))
     }
@@ -318,7 +326,9 @@ impl<'a> RowParser<'a> {
         let [minimum, increment] = [Column::Minimum, Column::Increment].map(|column| {
             let cell = self.header.cell(row, column);
             let seconds = (!is_blank(cell)).then(|| cells::seconds(cell));
-            seconds.transpose().map_err(|problem| RowError::new(row.line, cell, problem).in_column(self.header.heading(column)))
+            seconds.transpose().map_err(|problem| {
+                RowError::new(row.line, cell, problem).in_column(self.header.heading(column))
+            })
         });
         let minimum = minimum?;
         let increment = increment?;
@@ -345,7 +355,9 @@ impl<'a> RowParser<'a> {
         }
         let read = || dates::read(cell, conventions.dates, &conventions.date_zone, is_end);
         let date = cached(&mut self.dates, (column, cell.to_owned()), read);
-        date.map(Some).ok_or_else(|| RowError::new(row.line, cell, RowProblem::Date).in_column(self.header.heading(column)))
+        date.map(Some).ok_or_else(|| {
+            RowError::new(row.line, cell, RowProblem::Date).in_column(self.header.heading(column))
+        })
     }
 }
 

@@ -8,13 +8,13 @@ use std::collections::BTreeMap;
 use super::cells::is_blank;
 use super::conventions::Conventions;
 use super::header::SheetHeader;
-use holdline_table::SheetRow;
 use super::variants::{self, TIMES, Variant};
 use super::vocabulary::{CellWords, DEFAULT_DESTINATION, EEA, NEGATIONS};
 use super::{ImportReport, MAX_CACHED_CELLS, RowError, RowProblem, codes};
 use crate::scope::{Origin, Scope, Scopes, TimeBand, eea};
 use crate::week::{DAY, WEEKDAYS, WEEKEND};
 use crate::{Column, DialPrefix, WeekTimes};
+use holdline_table::SheetRow;
 
 /// The origins and time bands of one file.
 pub(super) struct ScopeReader<'a> {
@@ -91,11 +91,14 @@ impl<'a> ScopeReader<'a> {
         let zone = header.cell(row, Column::TimeZone);
         let is_wrong = |first: &String| zone != first.as_str() || conventions.zone.is_none();
         if !is_blank(zone) && conventions.first_zone.as_ref().is_some_and(is_wrong) {
-            return Err(RowError::new(row.line, zone, RowProblem::TimeZone).in_column(header.heading(Column::TimeZone)));
+            return Err(RowError::new(row.line, zone, RowProblem::TimeZone)
+                .in_column(header.heading(Column::TimeZone)));
         }
         let error = |cell: &str, problem| RowError::new(row.line, cell, problem);
         Ok(Scope {
-            origin: self.origin_number(origin).map_err(|problem| error(origin, problem).in_column(header.heading(Column::Origin)))?,
+            origin: self.origin_number(origin).map_err(|problem| {
+                error(origin, problem).in_column(header.heading(Column::Origin))
+            })?,
             band: self.band_number(times).map_err(|problem| error(&times.join(" "), problem))?,
         })
     }

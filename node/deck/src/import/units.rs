@@ -19,7 +19,8 @@ pub(super) fn scales(header: &SheetHeader, report: &mut ImportReport) -> (Scales
     let is_british = report.layout.currency.is_some_and(|currency| currency.as_str() == "GBP");
     let general = RATES.into_iter().chain([Column::ConnectFee]);
     let general = general.filter_map(|own| Some((header.first(own)?, own == Column::ConnectFee)));
-    let variants = header.variants.iter().map(|cell| (cell.index, cell.amount == Amount::ConnectFee));
+    let variants =
+        header.variants.iter().map(|cell| (cell.index, cell.amount == Amount::ConnectFee));
     let mut scales = Scales::new();
     let mut bare = Vec::new();
     let mut has_cents = false;
@@ -30,7 +31,9 @@ pub(super) fn scales(header: &SheetHeader, report: &mut ImportReport) -> (Scales
         let has_no_unit = vocabulary::currency(&heading).is_none();
         let mut scale = (1_u64, 1_u64);
         if let Some(factor) = report.layout.scale {
-            report.doubts.extend((factor == Price(0)).then(|| "a scale of 0 makes every call free".to_owned()));
+            report.doubts.extend(
+                (factor == Price(0)).then(|| "a scale of 0 makes every call free".to_owned()),
+            );
             report.guesses.push(format!("the column {name:?} is multiplied by {factor}"));
             scale = (factor.0, Price::ONE.0);
         } else if words.has(UNCLEAR) {
@@ -39,7 +42,9 @@ pub(super) fn scales(header: &SheetHeader, report: &mut ImportReport) -> (Scales
                  units of the currency, --scale 0.01 for cents, or another factor",
                 header.line
             ));
-        } else if words.has(CENTS) || (has_no_unit && (in_cents || (is_british && words.has(PENCE)))) {
+        } else if words.has(CENTS)
+            || (has_no_unit && (in_cents || (is_british && words.has(PENCE))))
+        {
             let unit = if is_british { "pence" } else { "cents" };
             report.guesses.push(format!("the column {name:?} is in {unit}"));
             scale.1 = 100;
@@ -49,7 +54,8 @@ pub(super) fn scales(header: &SheetHeader, report: &mut ImportReport) -> (Scales
         }
         let mut numbers = heading.split(|c: char| !c.is_ascii_digit());
         let number = numbers.find_map(|number| number.parse::<u8>().ok()).unwrap_or(1).max(1);
-        let seconds = match words.has("hour hr stunde heure hora") && !words.has("peak busy hours") {
+        let seconds = match words.has("hour hr stunde heure hora") && !words.has("peak busy hours")
+        {
             true => Some(3_600),
             false => words.has("sec secs second seconds sekunde").then_some(u64::from(number)),
         };
@@ -67,4 +73,5 @@ pub(super) fn scales(header: &SheetHeader, report: &mut ImportReport) -> (Scales
 const PENCE: &str = "ppm ppc p";
 
 /// `cpm` is the cost per minute, or cents per minute.
-const UNCLEAR: &str = "cpm mil mils mill mills milli* micro* 100 1000 10000 x100 x1000 x10000 hundredths thousandths";
+const UNCLEAR: &str =
+    "cpm mil mils mill mills milli* micro* 100 1000 10000 x100 x1000 x10000 hundredths thousandths";

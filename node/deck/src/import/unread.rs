@@ -38,7 +38,10 @@ impl Unread {
             let is_named = words.has(TERMS);
             let rival = column.and_then(|column| header.first(column));
             let is_chosen = layout.columns.contains_key(&column.unwrap_or(Column::Rate));
-            if words.has(IRRELEVANT) || words.has(HARMLESS) || (is_chosen && (column.is_some() || !is_named)) {
+            if words.has(IRRELEVANT)
+                || words.has(HARMLESS)
+                || (is_chosen && (column.is_some() || !is_named))
+            {
                 return None;
             }
             if column == Some(Column::Effective) && words.has("effective* eff valid*") {
@@ -51,11 +54,18 @@ impl Unread {
         let statuses = header.indexes(Column::Status).iter();
         let flags = statuses.filter(|index| words(**index).has_only("status state"));
         let flags = flags.map(|index| (*index, Suspicion::Flag(None)));
-        Self(unused.chain(flags).chain(bare.iter().map(|index| (*index, Suspicion::Unit))).collect())
+        Self(
+            unused.chain(flags).chain(bare.iter().map(|index| (*index, Suspicion::Unit))).collect(),
+        )
     }
 
     /// Looks at a row that has been imported.
-    pub(super) fn check(&mut self, header: &SheetHeader, row: &SheetRow, report: &mut ImportReport) {
+    pub(super) fn check(
+        &mut self,
+        header: &SheetHeader,
+        row: &SheetRow,
+        report: &mut ImportReport,
+    ) {
         self.0.retain_mut(|(index, suspicion)| {
             let cell = row.cell(*index);
             let amount = || cells::price(cell).ok().filter(|amount| *amount > Price(0));

@@ -8,11 +8,11 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::cells::{self, is_blank, is_decimal};
-use holdline_table::SheetRow;
 use super::vocabulary::{CellWords, EEA, ORIGIN, PRICE};
 use crate::scope::Scope;
 use crate::week::clock;
 use crate::{Column, RateStatus, WeekTimes};
+use holdline_table::SheetRow;
 
 /// The origin and the time band to which a price column is restricted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]

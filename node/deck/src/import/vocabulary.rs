@@ -229,7 +229,13 @@ const HEADINGS: &[(Option<HeadingKind>, u8, &[&str])] = {
             1,
             &["comment* remark* note notes bemerkung* blocked barred forbidden enabled active"],
         ),
-        (is(C::Status), 1, &["reject* deny denied prohibited restricted disabled inactive suspended banned gesperrt"]),
+        (
+            is(C::Status),
+            1,
+            &[
+                "reject* deny denied prohibited restricted disabled inactive suspended banned gesperrt",
+            ],
+        ),
         (is(C::Status), 1, &[ENABLED]),
         (None, 1, &["grace free included includedseconds disconnect* discount*"]),
         (
@@ -254,7 +260,9 @@ const HEADINGS: &[(Option<HeadingKind>, u8, &[&str])] = {
         (
             is(C::Increment),
             3,
-            &["*increment inc incr incrément interval* subsequent pulse *takt step rounding billingblock"],
+            &[
+                "*increment inc incr incrément interval* subsequent pulse *takt step rounding billingblock",
+            ],
         ),
         (is(C::Indeterminate), 2, &["ij ijrate indet* undet* *jurisdictional nonjur* unknown"]),
         (is(C::Intrastate), 2, &["intra intrastate* intrarate"]),

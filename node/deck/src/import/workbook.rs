@@ -88,7 +88,10 @@ type Headed<'a> = (&'a SheetHeader, &'a Sheet<'static>);
 
 /// Returns a sheet with a line for each code and each price of its destination. The lines up to the
 /// header are those of the prices.
-fn joined((priced, prices): Headed<'_>, (coded, codes): Headed<'_>) -> Result<Worksheet, ImportError> {
+fn joined(
+    (priced, prices): Headed<'_>,
+    (coded, codes): Headed<'_>,
+) -> Result<Worksheet, ImportError> {
     let key = |header: &SheetHeader, row: &SheetRow| {
         shortened(header.cell(row, Column::Destination)).to_lowercase()
     };
@@ -123,7 +126,8 @@ fn joined((priced, prices): Headed<'_>, (coded, codes): Headed<'_>) -> Result<Wo
     let mut sheet = Sheet::default();
     sheet.text = text.into();
     sheet.width = prices.width + codes.width + 1;
-    sheet.name = codes.name.clone().zip(prices.name.as_ref()).map(|(one, other)| one + " + " + other);
+    sheet.name =
+        codes.name.clone().zip(prices.name.as_ref()).map(|(one, other)| one + " + " + other);
     Ok(Worksheet { sheet, others: Vec::new(), rows })
 }
 

@@ -103,12 +103,7 @@ fn all_date_formats_are_parsed() {
 fn the_detected_layout_applies_to_the_next_file() {
     let next = "code,rate,date\n49,1,2/1/2027";
     assert!(
-        read(next)
-            .unwrap()
-            .report
-            .doubts
-            .iter()
-            .any(|doubt| doubt.contains("--dates month_first"))
+        read(next).unwrap().report.doubts.iter().any(|doubt| doubt.contains("--dates month_first"))
     );
     let with =
         |file: &str| import(file.as_bytes(), read(US).unwrap().report.layout, None, at(TODAY));
@@ -275,5 +270,8 @@ fn a_canceled_import_stops() {
     let canceled = std::sync::atomic::AtomicBool::new(true);
     let importer = Importer { canceled: Some(&canceled), ..Importer::default() };
     let file = format!("code,rate\n{}", "4900000-4999999,0.1\n".repeat(50));
-    assert_eq!(importer.import(file.as_bytes()).unwrap_err(), holdline_table::TableError::Canceled.into());
+    assert_eq!(
+        importer.import(file.as_bytes()).unwrap_err(),
+        holdline_table::TableError::Canceled.into()
+    );
 }

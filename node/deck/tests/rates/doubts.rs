@@ -10,7 +10,11 @@ fn settled(file: impl AsRef<[u8]>, layout: Value) -> Result<RateTable, String> {
 
 fn price(table: &RateTable, number: &str, seconds: u32) -> String {
     let tariff = lookup(table, number, TODAY).unwrap().tariff;
-    if tariff.status == RateStatus::Priced { tariff.price(Interstate, seconds).to_string() } else { "blocked".into() }
+    if tariff.status == RateStatus::Priced {
+        tariff.price(Interstate, seconds).to_string()
+    } else {
+        "blocked".into()
+    }
 }
 
 #[test]
@@ -42,20 +46,75 @@ fn a_doubt_names_its_cause_and_an_option_settles_it() {
     let selling = json!({"columns": {"rate": "rateinitial", "minimum": "initblock", "increment": "billingblock"}});
     for (file, cause, option, expected) in [
         (a2billing, "line 2, column \"billingblock\"", selling, "0.0600"),
-        ("Prefix,Rate\n81,8\n33,\"1,250\"\n", "line 3, column \"Rate\": \"1,250\"", json!({"decimal": "point"}), "2500.0000"),
+        (
+            "Prefix,Rate\n81,8\n33,\"1,250\"\n",
+            "line 3, column \"Rate\": \"1,250\"",
+            json!({"decimal": "point"}),
+            "2500.0000",
+        ),
         ("Prefix;Rate\n33;1.250\n", "--decimal", json!({"decimal": "point"}), "2.5000"),
         ("Prefix,CPM\n33,2\n", "--scale", json!({"scale": "0.01"}), "0.0400"),
-        ("Prefix,Rate,Grace Time\n34,0.1,0\n33,0.1,5\n", "line 3, column \"Grace Time\"", json!({"ignore": "Grace Time"}), "0.2000"),
-        ("Prefix,First price,Next price\n33,0.2,0.1\n", "\"First price\"", json!({"ignore": ["first price"]}), "0.2000"),
-        ("Prefix,Rate,Gold\n33,0.1,0.3\n", "\"Gold\"", json!({"columns": {"rate": "Gold"}}), "0.6000"),
-        ("Prefix,Rate,Status\n33,0.1,0\n34,0.1,1\n", "may or may not bar", json!({"ignore": "Status"}), "0.2000"),
-        ("Prefix,Rate,Reject\n33,0.1,maybe\n", "neither yes nor no", json!({"ignore": "Reject"}), "0.2000"),
-        ("Prefix,Rate,Increment\n34,0.6,1/1\n33,0.6,\n", "line 3: the row has no increment", json!({"increment": "1/1"}), "0.6100"),
-        ("Billing 1/1; USA 6/6\nPrefix,Rate\n33,0.6\n", "several increments", json!({"increment": "6/6"}), "0.6600"),
+        (
+            "Prefix,Rate,Grace Time\n34,0.1,0\n33,0.1,5\n",
+            "line 3, column \"Grace Time\"",
+            json!({"ignore": "Grace Time"}),
+            "0.2000",
+        ),
+        (
+            "Prefix,First price,Next price\n33,0.2,0.1\n",
+            "\"First price\"",
+            json!({"ignore": ["first price"]}),
+            "0.2000",
+        ),
+        (
+            "Prefix,Rate,Gold\n33,0.1,0.3\n",
+            "\"Gold\"",
+            json!({"columns": {"rate": "Gold"}}),
+            "0.6000",
+        ),
+        (
+            "Prefix,Rate,Status\n33,0.1,0\n34,0.1,1\n",
+            "may or may not bar",
+            json!({"ignore": "Status"}),
+            "0.2000",
+        ),
+        (
+            "Prefix,Rate,Reject\n33,0.1,maybe\n",
+            "neither yes nor no",
+            json!({"ignore": "Reject"}),
+            "0.2000",
+        ),
+        (
+            "Prefix,Rate,Increment\n34,0.6,1/1\n33,0.6,\n",
+            "line 3: the row has no increment",
+            json!({"increment": "1/1"}),
+            "0.6100",
+        ),
+        (
+            "Billing 1/1; USA 6/6\nPrefix,Rate\n33,0.6\n",
+            "several increments",
+            json!({"increment": "6/6"}),
+            "0.6600",
+        ),
         ("Prefix,Rate (cents),Setup\n33,10,1\n", "has no unit", json!({"scale": "0.01"}), "0.2100"),
-        ("Prefix,Rate,Date\n33,0.1,\n33,0.2,2/1/2027\n", "--dates", json!({"dates": "day_first"}), "0.2000"),
-        ("Prefix,Rate,Date,Time Zone\n33,0.1,2026-01-01,CET\n", "--time-zone", json!({"time_zone": "UTC"}), "0.2000"),
-        ("Prefix,Peak,Off-peak\n33,0.2,0.1\n", "--peak", json!({"peak": "mon-fri 07:00-19:00", "time_zone": "UTC"}), "0.2000"),
+        (
+            "Prefix,Rate,Date\n33,0.1,\n33,0.2,2/1/2027\n",
+            "--dates",
+            json!({"dates": "day_first"}),
+            "0.2000",
+        ),
+        (
+            "Prefix,Rate,Date,Time Zone\n33,0.1,2026-01-01,CET\n",
+            "--time-zone",
+            json!({"time_zone": "UTC"}),
+            "0.2000",
+        ),
+        (
+            "Prefix,Peak,Off-peak\n33,0.2,0.1\n",
+            "--peak",
+            json!({"peak": "mon-fri 07:00-19:00", "time_zone": "UTC"}),
+            "0.2000",
+        ),
     ] {
         let error = settled(file, json!({"currency": "EUR"})).map(drop).expect_err(file);
         assert!(error.contains(cause), "{file}: {error}");
@@ -83,11 +142,17 @@ fn a_deck_that_has_had_other_increments_needs_them_stated() {
 #[test]
 fn workbooks_are_read_as_they_are_shown() {
     let zeros = settled(include_bytes!("files/city-codes.xlsx"), json!({})).unwrap();
-    assert_eq!(["+39061", "+39021", "+39392"].map(|to| price(&zeros, to, 60)), ["0.0060", "0.0020", "0.0500"]);
+    assert_eq!(
+        ["+39061", "+39021", "+39392"].map(|to| price(&zeros, to, 60)),
+        ["0.0060", "0.0020", "0.0500"]
+    );
     let merged = settled(include_bytes!("files/merged.xlsx"), json!({})).unwrap();
     assert_eq!(["+3371", "+341"].map(|to| price(&merged, to, 60)), ["0.0300", "0.0100"]);
     let joined = settled(include_bytes!("files/prices-and-codes.xlsx"), json!({})).unwrap();
-    assert_eq!(["+331", "+3361", "+3371"].map(|to| price(&joined, to, 60)), ["0.0100", "0.0300", "0.0300"]);
+    assert_eq!(
+        ["+331", "+3361", "+3371"].map(|to| price(&joined, to, 60)),
+        ["0.0100", "0.0300", "0.0300"]
+    );
 }
 
 #[test]

@@ -168,8 +168,12 @@ fn the_next_file_changes_only_its_origins_and_only_from_its_date() {
 #[test]
 fn a_markup_is_exact_and_applies_to_every_origin() {
     let cost = read("Code,EEA,Non-EEA,Setup\n4915,0.0001,blocked,0.01\n").unwrap().table;
-    let markup = Markup { percent: "12.5".parse().unwrap(), per_minute: "0.002".parse().unwrap() };
-    let sell = cost.marked_up(&[markup]);
+    let markup = Markup {
+        percent: "12.5".parse().unwrap(),
+        per_minute: "0.002".parse().unwrap(),
+        prices: vec![],
+    };
+    let sell = cost.marked_up(&markup);
     assert_eq!(by_origin(&sell, TODAY), "0.0021125 blocked blocked");
     let rate = sell.lookup_from(FRANCE, DialPrefix::of_number("4915").unwrap(), at(TODAY));
     assert_eq!(rate.unwrap().tariff.connect_fee.to_string(), "0.01125");

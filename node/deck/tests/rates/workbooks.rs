@@ -50,7 +50,10 @@ fn a_hostile_or_damaged_workbook_is_rejected() {
     ];
     for file in hostile {
         let error = read(file).unwrap_err();
-        assert_matches!(error, ImportError::Table(holdline_table::TableError::WorkbookTooLarge { .. }));
+        assert_matches!(
+            error,
+            ImportError::Table(holdline_table::TableError::WorkbookTooLarge { .. })
+        );
     }
     for place in (4..ORIGINS.len()).step_by(61) {
         let mut damaged = ORIGINS.to_vec();

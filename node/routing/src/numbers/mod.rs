@@ -90,9 +90,13 @@ pub enum NumberCause {
     Table(#[from] TableError),
     #[error("expected the three columns {HEADER}, or a header; the tenant may be empty")]
     Columns,
-    #[error("{0:?} is in scientific notation and has lost digits: format the column as text, and export the file again")]
+    #[error(
+        "{0:?} is in scientific notation and has lost digits: format the column as text, and export the file again"
+    )]
     Scientific(String),
-    #[error("{0:?} has no +, and does not start with the cluster's country code {1}: write it with + and its country code")]
+    #[error(
+        "{0:?} has no +, and does not start with the cluster's country code {1}: write it with + and its country code"
+    )]
     NoCountry(String, String),
     #[error("{0:?} is invalid: {1}")]
     Invalid(String, InvalidNumber),

@@ -33,7 +33,9 @@ fn plan(
     change: Result<NumberChange, NumberError>,
 ) -> Result<NumberPlan, String> {
     let id = PageId { change: 0, index: 0 };
-    change.and_then(|change| change.plan(table, &Tenants(author), |_| id)).map_err(|error| error.to_string())
+    change
+        .and_then(|change| change.plan(table, &Tenants(author), |_| id))
+        .map_err(|error| error.to_string())
 }
 
 fn import(file: &str) -> Result<NumberChange, NumberError> {
@@ -97,7 +99,8 @@ fn rerouting_and_removing_are_destructive_and_split_ranges() {
     let NumberPlan { table: next, counts, effects } = rerouted.unwrap();
     assert_eq!(effects, ["reroutes +4930110 from pbx:acme@h to user:acme1@h"]);
     assert_eq!((counts.added, counts.changed, next.unwrap().count()), (1, 1, 6));
-    let remove = |range: &str| plan(&table(), None, Ok(NumberChange::Remove(range.parse().unwrap())));
+    let remove =
+        |range: &str| plan(&table(), None, Ok(NumberChange::Remove(range.parse().unwrap())));
     let removed = remove("+4930150..+4940999").unwrap();
     assert_eq!(removed.effects.len(), 3, "two tenants and a forwarded number: {removed:?}");
     assert!(rows(&removed.table.unwrap()).starts_with("+4930100..+4930149,acme,pbx:acme@h\n+4950"));
@@ -132,5 +135,5 @@ fn fuzzed_number_files_cause_no_panic() {
         "{HEADER}\n+4930555100,acme,trunk:office +4915112345678\n# A range.\n\
          +4930555200..+4930555299,,\"user:ann@acme.example\"\n"
     );
-    holdline_fuzz::text(&[file], 2_000, |file| super::read(file).is_ok());
+    holdline_fuzz::text(&[file], 2_000, |file| import(file).is_ok());
 }

@@ -38,7 +38,8 @@ impl Routing {
             ..CallOrigin::default()
         };
         let steps = &mut Steps::default();
-        let is_inbound = matches!(cdr.details.kind, Some(TransferKind::Inbound | TransferKind::Received));
+        let is_inbound =
+            matches!(cdr.details.kind, Some(TransferKind::Inbound | TransferKind::Received));
         let is_emergency = cdr.decision.as_ref().is_some_and(|decision| decision.is_emergency);
         let is_sold = match cdr.pricing() {
             _ if is_emergency || cdr.details.kind == Some(TransferKind::Surplus) => false,
@@ -47,7 +48,8 @@ impl Routing {
             Pricing::NoDeck => cdr.trunk_out.as_ref().is_some_and(|trunk| self.is_carrier(trunk)),
             Pricing::Free => false,
         };
-        let fits = |rate: &&Rate| rate.currency.zip(cdr.currency()).is_none_or(|(own, was)| own == was);
+        let fits =
+            |rate: &&Rate| rate.currency.zip(cdr.currency()).is_none_or(|(own, was)| own == was);
         let charge = |rate: Option<&Rate>| Some(rate.filter(fits)?.charge(cdr.duration_ms));
         let of_pricing = |pricing: Pricing| match pricing {
             Pricing::Free => Some(Money::ZERO),
@@ -60,17 +62,31 @@ impl Routing {
                 let rates = self.sell_decks.get(name).and_then(|deck| deck.rates.as_ref());
                 let rate = rates.and_then(|rates| rates.priced(&number, &origin).ok());
                 // An exchange rate converts to the currency in which tenants are billed.
-                charge(rate.map(|rate| Rate { currency: rate.currency.filter(|_| rate.exchange_rate.is_none()), ..rate }).as_ref())
+                charge(
+                    rate.map(|rate| Rate {
+                        currency: rate.currency.filter(|_| rate.exchange_rate.is_none()),
+                        ..rate
+                    })
+                    .as_ref(),
+                )
             }
-            None if is_inbound => self.sell_inbound(&cdr.tenant, &number, &origin, steps).ok().and_then(of_pricing),
+            None if is_inbound => {
+                self.sell_inbound(&cdr.tenant, &number, &origin, steps).ok().and_then(of_pricing)
+            }
             None => {
-                let request = SaleRequest { number: &number, origin: &origin, is_emergency, is_internal: &|| false };
+                let request = SaleRequest {
+                    number: &number,
+                    origin: &origin,
+                    is_emergency,
+                    is_internal: &|| false,
+                };
                 of_pricing(self.sell(&request, steps).0)
             }
         };
         // A ported number costs what its routing number does, of which the CDR has the matched prefix.
         let digits = number.trim_start_matches('+');
-        let ported = cdr.rating.cost_rate.as_ref().filter(|rate| !digits.contains(rate.prefix.as_str()));
+        let ported =
+            cdr.rating.cost_rate.as_ref().filter(|rate| !digits.contains(rate.prefix.as_str()));
         let cost_rate = match &cdr.trunk_out {
             _ if deck.is_some() || is_emergency || ported.is_some() => None,
             _ if is_inbound => self.inbound_cost(&number, &origin, steps),

@@ -16,11 +16,22 @@ impl Cluster {
         let stage = |index| {
             let aor = format!("u{index}@example.com").parse().unwrap();
             let ha1 = Ha1 { md5: [1; 16], sha256: [2; 32] };
-            let record = UserRecord { aor, tenant: "default".into(), ha1, login_ha1: vec![], max_bindings: None, changed_at: at };
-            let chunk = UserChunk(vec![ImportedUser { record, replace: false, is_md5_only: index == 1 }]);
+            let record = UserRecord {
+                aor,
+                tenant: "default".into(),
+                ha1,
+                login_ha1: vec![],
+                max_bindings: None,
+                changed_at: at,
+            };
+            let chunk =
+                UserChunk(vec![ImportedUser { record, replace: false, is_md5_only: index == 1 }]);
             UserImportCommand::Stage { change, index, chunks: 3, chunk, at }
         };
-        (0..3).map(stage).chain((0..3).map(|index| UserImportCommand::Move { change, index, at })).collect()
+        (0..3)
+            .map(stage)
+            .chain((0..3).map(|index| UserImportCommand::Move { change, index, at }))
+            .collect()
     }
 }
 
@@ -34,7 +45,8 @@ fn an_import_that_is_interrupted_at_any_step_ends_with_all_users_or_none() {
             assert_matches!(cluster.import(step.clone()), Reply::At(_));
         }
         cluster.import(UserImportCommand::Discard { change: 7 });
-        let rest: Vec<_> = steps.iter().skip(done.max(3)).map(|step| cluster.import(step.clone())).collect();
+        let rest: Vec<_> =
+            steps.iter().skip(done.max(3)).map(|step| cluster.import(step.clone())).collect();
         cluster.import(UserImportCommand::Discard { change: 7 });
         if done <= 3 {
             assert!(rest.iter().all(|reply| *reply == Reply::Rejected(Rejection::UsersNotStaged)));

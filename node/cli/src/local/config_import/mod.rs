@@ -13,7 +13,6 @@ use holdline_config::{ConfigSection, EditError};
 use self::dispatcher::{AlgorithmError, SetAlgorithm};
 use self::resource::{Resource, Translated};
 use self::rows::Loss;
-use super::config_file;
 use crate::error::{CliError, USAGE};
 use crate::output::Console;
 
@@ -87,11 +86,15 @@ pub(crate) fn translate(args: &SourceArgs, output: &mut Console) -> Result<Trans
         Ok(())
     };
     if let Some(file) = &args.dispatcher {
-        let translated = dispatcher::translate(read(file, &dispatcher::COLUMNS, dispatcher::KEY)?, &args.algorithm);
+        let translated = dispatcher::translate(
+            read(file, &dispatcher::COLUMNS, dispatcher::KEY)?,
+            &args.algorithm,
+        );
         add(file, translated.map_err(ImportError::from)?)?;
     }
     if let Some(file) = &args.permissions {
-        let mut translated = permissions::translate(read(file, &permissions::COLUMNS, permissions::KEY)?);
+        let mut translated =
+            permissions::translate(read(file, &permissions::COLUMNS, permissions::KEY)?);
         if let Some(tenant) = &args.tenant {
             translated.resources.iter_mut().for_each(|trunk| trunk.set("tenant", tenant.as_str()));
         }

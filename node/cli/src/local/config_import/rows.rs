@@ -66,19 +66,34 @@ pub(super) struct Rows {
 
 impl Rows {
     /// `columns` applies to a list file, which has no header. `key` has the headings of which a table has one.
-    pub(super) fn parse(file: &[u8], columns: &[Column], key: &'static str) -> Result<Self, TableError> {
+    pub(super) fn parse(
+        file: &[u8],
+        columns: &[Column],
+        key: &'static str,
+    ) -> Result<Self, TableError> {
         let sheet = (!is_workbook(file)).then(|| Sheet::of_text(file)).transpose()?;
         let text = sheet.as_ref().map_or("", |sheet| &sheet.text);
         sheet.iter().try_for_each(|sheet| sheet.count_lines(MAX_ROWS).map(drop))?;
-        let mut lines = (1..).zip(text.lines()).filter(|(_, line)| !line.trim().is_empty() && !line.trim_start().starts_with('#')).peekable();
+        let mut lines = (1..)
+            .zip(text.lines())
+            .filter(|(_, line)| !line.trim().is_empty() && !line.trim_start().starts_with('#'))
+            .peekable();
         let declared = lines.peek().and_then(|(_, line)| declared_columns(line));
         let is_heading = |heading: &str| {
-            columns.iter().any(|&(Column::Number(name) | Column::Word(name) | Column::Attributes(name))| name == heading) || heading == "id"
+            columns.iter().any(
+                |&(Column::Number(name) | Column::Word(name) | Column::Attributes(name))| {
+                    name == heading
+                },
+            ) || heading == "id"
         };
-        let schema = Schema { key, is_heading: &is_heading, is_record: &|_| false, max_rows: MAX_ROWS };
+        let schema =
+            Schema { key, is_heading: &is_heading, is_record: &|_| false, max_rows: MAX_ROWS };
         let (names, values): (Vec<String>, Vec<_>) = match (declared, Table::open(file, &schema)) {
             (Some(names), _) => {
-                let values = lines.skip(1).map(|(line, text)| (line, db_text_values(text, &names))).collect();
+                let values = lines
+                    .skip(1)
+                    .map(|(line, text)| (line, db_text_values(text, &names)))
+                    .collect();
                 (names.into_iter().map(str::to_owned).collect(), values)
             }
             (None, Err(TableError::NoColumn(_))) if sheet.is_some() => {
@@ -86,12 +101,18 @@ impl Rows {
             }
             (None, table) => table_values(&table?)?,
         };
-        let is_opensips = names.iter().any(|name| ["ip", "state", "weight"].contains(&name.as_str()));
+        let is_opensips =
+            names.iter().any(|name| ["ip", "state", "weight"].contains(&name.as_str()));
         let rows = values.into_iter().map(|(line, mut values)| {
-            values.retain(|name, value| name != "id" && !["", "NULL", "\\N"].contains(&value.as_str()));
+            values.retain(|name, value| {
+                name != "id" && !["", "NULL", "\\N"].contains(&value.as_str())
+            });
             Row { line, values, losses: Vec::new() }
         });
-        Ok(Self { dialect: if is_opensips { Dialect::OpenSips } else { Dialect::Kamailio }, rows: rows.collect() })
+        Ok(Self {
+            dialect: if is_opensips { Dialect::OpenSips } else { Dialect::Kamailio },
+            rows: rows.collect(),
+        })
     }
 
     /// Calls `translate` for each row, and returns the losses. An error skips the row.
@@ -119,19 +140,28 @@ impl Rows {
 
 /// Returns the columns, if `line` declares them as `db_text` does: `id(int,auto) setid(int)`.
 fn declared_columns(line: &str) -> Option<Vec<&str>> {
-    let names = line.split_whitespace().map(|column| Some(column.strip_suffix(')')?.split_once('(')?.0));
+    let names =
+        line.split_whitespace().map(|column| Some(column.strip_suffix(')')?.split_once('(')?.0));
     names.collect()
 }
 
 type Values = BTreeMap<String, String>;
+type Line = (usize, Values);
 
 /// Returns the headings, and each row with its line.
-fn table_values(table: &Table<'_>) -> Result<(Vec<String>, Vec<(usize, Values)>), TableError> {
-    let names: Vec<String> = table.keys().iter().map(|key| if key == "set_id" { "setid".to_owned() } else { key.clone() }).collect();
+fn table_values(table: &Table<'_>) -> Result<(Vec<String>, Vec<Line>), TableError> {
+    let names: Vec<String> = table
+        .keys()
+        .iter()
+        .map(|key| if key == "set_id" { "setid".to_owned() } else { key.clone() })
+        .collect();
     let mut records = table.records(&(0..names.len()).collect::<Vec<_>>());
     let mut rows = Vec::new();
     while let Some(row) = records.next_row()? {
-        let values = names.iter().enumerate().map(|(index, name)| (name.clone(), row.verbatim(index).to_owned()));
+        let values = names
+            .iter()
+            .enumerate()
+            .map(|(index, name)| (name.clone(), row.verbatim(index).to_owned()));
         rows.push((row.line as usize, values.collect()));
     }
     Ok((names, rows))

@@ -65,7 +65,10 @@ pub(crate) fn read(mut file: impl BufRead) -> Result<RecordedCalls, CdrsError> {
         if offers.len() >= MAX_RECORDS {
             return Err(CdrsError::TooMany { max: MAX_RECORDS });
         }
-        offers.push(row.and_then(|row| offer(&row, &mut names)).map_err(|why| CdrsError::Line { line, why })?);
+        offers.push(
+            row.and_then(|row| offer(&row, &mut names))
+                .map_err(|why| CdrsError::Line { line, why })?,
+        );
         Ok(())
     };
     if file.fill_buf()?.trim_ascii_start().first().is_none_or(|first| *first == b'{') {
@@ -134,23 +137,47 @@ impl NameTable {
 }
 
 /// Reads CSV or XLSX. A resumed export has no header.
-fn read_table(file: &[u8], mut add: impl FnMut(usize, Result<CdrRow, String>) -> Result<(), CdrsError>) -> Result<(), CdrsError> {
+fn read_table(
+    file: &[u8],
+    mut add: impl FnMut(usize, Result<CdrRow, String>) -> Result<(), CdrsError>,
+) -> Result<(), CdrsError> {
     let standard = || CSV_HEADER.trim_end().split(',');
     let is_heading = |key: &str| standard().any(|known| known == key);
     let is_record = |cell: &str| cell.parse::<CdrId>().is_ok();
-    let table = Table::open(file, &Schema { key: "tenant", is_heading: &is_heading, is_record: &is_record, max_rows: MAX_RECORDS })?;
+    let table = Table::open(
+        file,
+        &Schema {
+            key: "tenant",
+            is_heading: &is_heading,
+            is_record: &is_record,
+            max_rows: MAX_RECORDS,
+        },
+    )?;
     let mut columns = Vec::new();
     for name in ["tenant", "trunk_in", "trunk_out", "from", "to", "started_at", "ended_at"] {
-        let usual = standard().position(|known| known == name).filter(|_| table.header_line().is_none());
+        let usual =
+            standard().position(|known| known == name).filter(|_| table.header_line().is_none());
         columns.push(table.column(name)?.or(usual).ok_or(TableError::NoColumn(name))?);
     }
     let mut records = table.records(&(0..table.keys().len()).collect::<Vec<_>>());
     while let Some(row) = records.next_row()? {
-        let [tenant, trunk_in, trunk_out, from, to, started_at, ended_at] = std::array::from_fn(|at| {
-            // The export prefixes an apostrophe to cells that a spreadsheet would treat as formulas.
-            row.verbatim(columns[at]).trim_prefix('\'').to_owned()
-        });
-        add(row.line as usize, Ok(CdrRow { tenant, trunk_in, trunk_out: Some(trunk_out), from, to, started_at, ended_at }))?;
+        let [tenant, trunk_in, trunk_out, from, to, started_at, ended_at] =
+            std::array::from_fn(|at| {
+                // The export prefixes an apostrophe to cells that a spreadsheet would treat as formulas.
+                row.verbatim(columns[at]).trim_prefix('\'').to_owned()
+            });
+        add(
+            row.line as usize,
+            Ok(CdrRow {
+                tenant,
+                trunk_in,
+                trunk_out: Some(trunk_out),
+                from,
+                to,
+                started_at,
+                ended_at,
+            }),
+        )?;
     }
     Ok(())
 }

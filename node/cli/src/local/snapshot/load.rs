@@ -14,11 +14,11 @@ use holdline_api::{
 use holdline_model::{CdrRange, ClusterId};
 use holdline_storage::backup::{BackupError, BackupHeader, CdrUpload, FrameReader, verify_state};
 
-use crate::progress::Progress;
 use super::source::CdrSource;
 use super::{BackupCommandError, KeyArgs, invalid};
 use crate::error::{CDRS_MISSING, CliError};
 use crate::output::Console;
+use crate::progress::Progress;
 use crate::target::ClusterTarget;
 
 /// A request takes no further batch after this time or size, which are well within a node's limits.

@@ -15,10 +15,10 @@ use holdline_storage::backup::{
 use holdline_storage::encryption::EncryptionKey;
 
 use super::offline::{self, OfflineArgs};
-use crate::progress::Progress;
 use super::{BackupCommandError, KeyArgs, check_complete, covered, invalid, open, required_key};
 use crate::error::CliError;
 use crate::output::Console;
+use crate::progress::Progress;
 use crate::target::ClusterTarget;
 
 #[derive(Debug, clap::Args)]
