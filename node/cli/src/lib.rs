@@ -10,6 +10,7 @@ mod command;
 mod contexts;
 mod credentials;
 mod error;
+mod file;
 mod human;
 mod local;
 mod monitor;

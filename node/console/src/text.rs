@@ -18,6 +18,11 @@ pub(crate) fn tenant_url(name: &str) -> String {
     with_query("#/tenants/show", &[("name", name)])
 }
 
+/// Returns the URL of a rate deck's page.
+pub(crate) fn deck_url(name: &str) -> String {
+    with_query("#/decks/show", &[("name", name)])
+}
+
 /// Quotes a word for a POSIX shell, because users paste these commands.
 pub(crate) fn quoted(word: &str) -> String {
     let is_plain =

@@ -9,9 +9,8 @@
 use holdline_types::{Millis, RatesId};
 use sha2::{Digest as _, Sha256};
 
-use crate::layer::Layer;
 use crate::scope::{Origin, Scopes, TimeBand};
-use crate::table::RateRow;
+use crate::table::{Layer, RateRow};
 use crate::{
     Currency, DialPrefix, Price, RateStatus, RateTable, Tariff, WeekTimes, yield_every, yielding,
 };

@@ -12,14 +12,6 @@ use crate::scope::Scope;
 use crate::table::RateRow;
 use crate::{DialPrefix, RateTable, Tariff};
 
-/// How a table differs from another that is stored whole.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Layer {
-    pub(crate) root: RatesId,
-    /// The prefixes whose rates may differ, sorted.
-    pub(crate) prefixes: Vec<DialPrefix>,
-}
-
 /// Appends rates to a table, and stores equal tariffs and names once.
 #[derive(Debug, Default)]
 pub(crate) struct Appender {

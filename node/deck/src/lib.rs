@@ -39,9 +39,9 @@ pub use jurisdiction::Jurisdiction;
 pub use layout::{Column, DateOrder, DecimalMark, DeckLayout, Headings, LayoutError};
 pub use prefix::DialPrefix;
 
-pub use special::{InvalidTerms, SpecialPrice, Steps};
+pub use special::{InvalidTerms, Markup, SpecialPrice, Steps};
 pub use table::{DeckRate, MAX_RATES, RateTable};
-pub use tariff::{Markup, RateStatus, Tariff};
+pub use tariff::{RateStatus, Tariff};
 pub use week::{InvalidTimes, WeekTimes};
 pub use zone::{DeckZone, InvalidZone, ZoneOffset};
 

@@ -41,19 +41,6 @@ impl DialPrefix {
     }
 }
 
-/// Parses digits with an optional `+`, or `*` for the empty prefix.
-impl std::str::FromStr for DialPrefix {
-    type Err = crate::InvalidTerms;
-
-    fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let digits = Some(text.trim_prefix('+'))
-            .filter(|digits| !digits.is_empty() && !digits.starts_with('0'));
-        let prefix =
-            digits.and_then(|digits| Self::default().append(if text == "*" { "" } else { digits }));
-        prefix.ok_or(crate::InvalidTerms::Prefix)
-    }
-}
-
 impl fmt::Display for DialPrefix {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut nibbles = (0..self.len()).map(|position| self.0 >> (60 - 4 * position) & 0xf);

@@ -1,12 +1,11 @@
-//! The terms of one prefix as an operator types them, such as `0.012 60/1 +0.01`.
+//! The prices that an operator sets: markups, and the terms of one prefix, such as `0.012 60/1 +0.01`.
 
 use std::fmt;
 use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-use crate::import::seconds;
-use crate::{Price, RateStatus, Tariff};
+use crate::{DialPrefix, Price, RateStatus, Tariff};
 
 /// A minimum and an increment in seconds, written as `30/6`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -21,6 +20,28 @@ pub struct SpecialPrice {
     pub per_minute: Option<Price>,
     pub steps: Option<Steps>,
     pub connect_fee: Option<Price>,
+}
+
+/// What a sell deck adds to the prices of another deck.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Markup {
+    /// The percentage that is added to the prices per minute and to the connect fee.
+    pub percent: Price,
+    /// The amount that is then added to the prices per minute.
+    pub per_minute: Price,
+    /// The prices that then replace those of single prefixes.
+    pub prices: Vec<(DialPrefix, SpecialPrice)>,
+}
+
+impl Markup {
+    /// Marks a tariff up. Each price is rounded half up to twelve places.
+    pub(crate) fn apply(&self, tariff: &mut Tariff) {
+        let whole = 100 * Price::ONE.0;
+        let scaled = |price: Price| price.scaled(whole.saturating_add(self.percent.0), whole);
+        tariff.connect_fee = scaled(tariff.connect_fee);
+        tariff.rates =
+            tariff.rates.map(|rate| Price(scaled(rate).0.saturating_add(self.per_minute.0)));
+    }
 }
 
 /// Why typed terms are invalid.
@@ -41,6 +62,10 @@ pub enum InvalidTerms {
 impl Steps {
     /// Those of a rate for which nothing states any.
     pub(crate) const DEFAULT: Self = Self(60, 60);
+
+    /// The largest minimum or increment. It also rejects cells that a spreadsheet has converted to a date
+    /// serial number.
+    pub(crate) const MAX_SECONDS: u16 = 3_600;
 }
 
 impl SpecialPrice {
@@ -61,7 +86,7 @@ impl SpecialPrice {
 
     /// Returns a file that, when it is merged, gives a prefix this price, or deletes it.
     #[must_use]
-    pub fn file(prefix: crate::DialPrefix, price: Option<Self>) -> String {
+    pub fn file(prefix: DialPrefix, price: Option<Self>) -> String {
         let prefix = if prefix.len() == 0 { "*".to_owned() } else { format!("+{prefix}") };
         let Some(Self { per_minute: Some(rate), steps, connect_fee }) = price else {
             return format!(
@@ -97,13 +122,28 @@ impl SpecialPrice {
     }
 }
 
+/// Parses digits with an optional `+`, or `*` for the empty prefix.
+impl FromStr for DialPrefix {
+    type Err = InvalidTerms;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let digits = Some(text.trim_prefix('+'))
+            .filter(|digits| !digits.is_empty() && !digits.starts_with('0'));
+        let prefix =
+            digits.and_then(|digits| Self::default().append(if text == "*" { "" } else { digits }));
+        prefix.ok_or(InvalidTerms::Prefix)
+    }
+}
+
 impl FromStr for Steps {
     type Err = InvalidTerms;
 
     fn from_str(text: &str) -> Result<Self, InvalidTerms> {
-        let (minimum, step) =
-            seconds(text).ok().filter(|(_, step)| *step > 0).ok_or(InvalidTerms::Steps)?;
-        Ok(Self(minimum.unwrap_or(step), step))
+        let (minimum, step) = text.split_once('/').unwrap_or((text, text));
+        let seconds =
+            |text: &str| text.parse::<u16>().ok().filter(|seconds| *seconds <= Self::MAX_SECONDS);
+        let steps = seconds(minimum).zip(seconds(step).filter(|step| *step > 0));
+        steps.map(|(minimum, step)| Self(minimum, step)).ok_or(InvalidTerms::Steps)
     }
 }
 

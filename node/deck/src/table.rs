@@ -11,9 +11,8 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 
-use holdline_types::Millis;
+use holdline_types::{Millis, RatesId};
 
-use crate::layer::Layer;
 use crate::scope::{Caller, Origin, Scope, Scopes};
 use crate::{Currency, DialPrefix, Markup, RateStatus, Tariff, yielding};
 
@@ -49,6 +48,14 @@ pub(crate) struct RateRow {
     pub(crate) parent: u32,
     /// The line in the source file. Used only during the import.
     pub(crate) line: u32,
+}
+
+/// How a table differs from another that is stored whole.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Layer {
+    pub(crate) root: RatesId,
+    /// The prefixes whose rates may differ, sorted.
+    pub(crate) prefixes: Vec<DialPrefix>,
 }
 
 /// The result of a lookup.

@@ -3,7 +3,7 @@
 use holdline_types::{Millis, RateTerms};
 
 use crate::scope::Scope;
-use crate::{DialPrefix, Jurisdiction, Price, SpecialPrice};
+use crate::{Jurisdiction, Price};
 
 /// The prices and billing rules of a prefix during one period.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -106,27 +106,5 @@ impl Tariff {
     pub fn price(&self, jurisdiction: Jurisdiction, seconds: u32) -> Price {
         let amount = self.terms(jurisdiction).charge(u64::from(seconds) * 1_000);
         Price(u64::try_from(amount.0).unwrap_or(u64::MAX))
-    }
-}
-
-/// What a sell deck adds to the prices of another deck.
-#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Markup {
-    /// The percentage that is added to the prices per minute and to the connect fee.
-    pub percent: Price,
-    /// The amount that is then added to the prices per minute.
-    pub per_minute: Price,
-    /// The prices that then replace those of single prefixes.
-    pub prices: Vec<(DialPrefix, SpecialPrice)>,
-}
-
-impl Markup {
-    /// Marks a tariff up. Each price is rounded half up to twelve places.
-    pub(crate) fn apply(&self, tariff: &mut Tariff) {
-        let whole = 100 * Price::ONE.0;
-        let scaled = |price: Price| price.scaled(whole.saturating_add(self.percent.0), whole);
-        tariff.connect_fee = scaled(tariff.connect_fee);
-        tariff.rates =
-            tariff.rates.map(|rate| Price(scaled(rate).0.saturating_add(self.per_minute.0)));
     }
 }

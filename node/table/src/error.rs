@@ -11,7 +11,7 @@ pub enum TableError {
     TooManyRows(usize),
     #[error(
         "line {0}: the row is longer than {kib} KiB: check the line breaks, and that its quotes are closed",
-        kib = crate::sheet::MAX_ROW_BYTES >> 10
+        kib = crate::MAX_ROW_BYTES >> 10
     )]
     RowTooLong(u32),
     #[error("the workbook has more than {limit} {what}: save the sheet as CSV")]

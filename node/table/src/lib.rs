@@ -24,6 +24,9 @@ pub use workbook::{Workbook, is_workbook};
 /// The maximum number of columns that are not empty.
 pub const MAX_COLUMNS: usize = 256;
 
+/// The longest row. The parser needs eight times as much memory for one that has only separators.
+const MAX_ROW_BYTES: usize = 1 << 20;
+
 /// The number of rows that an import shows as it has understood them.
 pub const PREVIEW_ROWS: usize = 5;
 

@@ -6,10 +6,7 @@ use std::io::{Read as _, Take};
 use chardetng::{EncodingDetector, Iso2022JpDetection, Utf8Detection};
 use encoding_rs::Encoding;
 
-use crate::TableError;
-
-/// The longest row. The parser needs eight times as much memory for one that has only separators.
-pub(crate) const MAX_ROW_BYTES: usize = 1 << 20;
+use crate::{MAX_ROW_BYTES, TableError};
 
 /// How much of a file, from its first character beyond ASCII, decides its encoding.
 const SAMPLE_BYTES: usize = 1 << 20;

@@ -6,7 +6,6 @@ use std::process::ExitCode;
 use holdline_api as api;
 use holdline_api::{CompareQuery, Grid, MAX_CDR_FILE_BYTES, RerateBody, ToCell as _};
 
-use super::deck;
 use super::number::TRANSFER_TIMEOUT;
 use super::options::{PeriodArgs, TableFormat};
 use crate::error::{CDRS_MISSING, CliError};
@@ -90,7 +89,7 @@ fn compare(
     output: &mut Console,
 ) -> Result<(), CliError> {
     let query = CompareQuery { tenant: args.tenant.clone(), trunk_in: args.trunk_in.clone() };
-    let request = api::compare_cdrs(&query).csv(deck::read(file, MAX_CDR_FILE_BYTES)?);
+    let request = api::compare_cdrs(&query).csv(crate::file::read(file, MAX_CDR_FILE_BYTES)?);
     let response =
         crate::progress::send(&target.client()?.with_timeout(TRANSFER_TIMEOUT), request)?;
     let Some(view) = target.view(&response, output)? else { return Ok(()) };

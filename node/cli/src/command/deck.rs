@@ -1,7 +1,6 @@
 //! `holdline deck`: carrier rate decks.
 
-use std::io::Read as _;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Subcommand;
@@ -15,6 +14,7 @@ use serde_json::json;
 use super::config::{ApplyArgs, change, print_change, print_rollout_plan};
 use super::rollout::{self, Change, RolloutArgs};
 use crate::error::{CliError, USAGE};
+use crate::file::read;
 use crate::human;
 use crate::local::deck_file::{self, LayoutArgs, MAX_FILE_BYTES};
 use crate::output::Console;
@@ -319,25 +319,6 @@ fn show_file(file: &DeckFileView, output: &mut Console) -> Result<(), CliError> 
     Ok(output.line(&format!(
         "rows: {rows}, prefixes: {prefixes}, blocked: {blocked}, future rates: {future}"
     ))?)
-}
-
-pub(crate) fn read(path: &Path, max_bytes: usize) -> Result<Vec<u8>, CliError> {
-    let mut bytes = Vec::new();
-    let limit = max_bytes as u64 + 1;
-    let read = match path == Path::new("-") {
-        true => std::io::stdin().take(limit).read_to_end(&mut bytes),
-        false => std::fs::File::open(path).and_then(|file| {
-            // Growing by doubling would copy the file, and touch several times its size in memory.
-            bytes.reserve_exact(usize::try_from(file.metadata()?.len().min(limit)).unwrap_or(0));
-            file.take(limit).read_to_end(&mut bytes)
-        }),
-    };
-    let error = match read {
-        Ok(length) if length <= max_bytes => return Ok(bytes),
-        Ok(_) => std::io::Error::other(format!("the file is larger than {} MiB", max_bytes >> 20)),
-        Err(error) => error,
-    };
-    Err(CliError::File { path: path.to_owned(), error })
 }
 
 /// The characters that people write between the digits of a number.

@@ -61,8 +61,6 @@ mod upgrade;
 mod user;
 mod webhook;
 
-pub(crate) use self::deck::read as read_file;
-
 use std::path::PathBuf;
 use std::process::ExitCode;
 

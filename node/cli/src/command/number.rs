@@ -11,7 +11,6 @@ use holdline_api::{
     NumbersChangedView, Request,
 };
 
-use super::deck;
 use crate::error::CliError;
 use crate::output::Console;
 use crate::target::ClusterTarget;
@@ -78,7 +77,7 @@ pub(super) fn run(
             change(cluster, options, output, |query| api::remove_number(&number.to_string(), query))
         }
         NumberCommand::Import { file, options } => {
-            let file = deck::read(&file, MAX_NUMBER_FILE_BYTES)?;
+            let file = crate::file::read(&file, MAX_NUMBER_FILE_BYTES)?;
             change(cluster, options, output, |query| api::import_numbers(query).csv(file.clone()))
         }
         NumberCommand::Export { tenant } => {

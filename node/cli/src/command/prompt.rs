@@ -6,7 +6,6 @@ use clap::Subcommand;
 use holdline_api as api;
 use holdline_api::{MAX_PROMPT_BYTES, PromptRemovalQuery, PromptUploadQuery, WIDE_CHANGE_TIMEOUT};
 
-use super::deck;
 use crate::error::CliError;
 use crate::output::Console;
 use crate::target::ClusterTarget;
@@ -44,7 +43,7 @@ pub(super) fn run(
 ) -> Result<(), CliError> {
     match command {
         PromptCommand::Add { name, file, tenant, dry_run } => {
-            let file = deck::read(&file, MAX_PROMPT_BYTES)?;
+            let file = crate::file::read(&file, MAX_PROMPT_BYTES)?;
             let request =
                 api::put_prompt(&name, &PromptUploadQuery { tenant, dry_run }).binary(file);
             let client = cluster.client()?.with_timeout(WIDE_CHANGE_TIMEOUT);

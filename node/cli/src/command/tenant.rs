@@ -11,8 +11,8 @@ use holdline_api::{
 };
 
 use super::config::{self, ApplyArgs};
+use super::number;
 use super::resource::{self, ResourceArgs};
-use super::{deck, number};
 use crate::error::CliError;
 use crate::human;
 use crate::output::Console;
@@ -184,7 +184,7 @@ fn import(
     query: TenantImportQuery,
     output: &mut Console,
 ) -> Result<(), CliError> {
-    let file = deck::read(path, MAX_TENANT_FILE_BYTES)?;
+    let file = crate::file::read(path, MAX_TENANT_FILE_BYTES)?;
     // The node recognizes the format by the content.
     let request = |yes| api::import_tenants(&TenantImportQuery { yes, ..query }).csv(file.clone());
     let mut result = change_in_bulk(target, query.dry_run, output, request);

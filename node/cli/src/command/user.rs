@@ -12,7 +12,7 @@ use holdline_api as api;
 use holdline_api::{Aor, MAX_USER_FILE_BYTES, MIN_PASSWORD, UserBody, UserImportQuery, YesQuery};
 
 use super::number::{TRANSFER_TIMEOUT, print_import};
-use super::{deck, tenant};
+use super::tenant;
 use crate::error::CliError;
 use crate::output::Console;
 use crate::target::ClusterTarget;
@@ -191,7 +191,7 @@ fn import(
     query: UserImportQuery,
     output: &mut Console,
 ) -> Result<(), CliError> {
-    let file = deck::read(file, MAX_USER_FILE_BYTES)?;
+    let file = crate::file::read(file, MAX_USER_FILE_BYTES)?;
     let client = target.client()?.with_timeout(TRANSFER_TIMEOUT);
     let request = |yes, _| api::import_users(&UserImportQuery { yes, ..query }).csv(file.clone());
     let response = target.send_confirmed(&client, output, request)?;

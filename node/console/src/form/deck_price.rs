@@ -37,7 +37,7 @@ pub(super) async fn layout(user: &ConsoleUser, subject: &str) -> Result<Layout, 
         title: format!("Set a {kind} in deck {name}"),
         fields,
         can_remove: known.is_some_and(|row| row.special || deck.base.is_none()),
-        back: Some(crate::page::deck::url(name)),
+        back: Some(crate::text::deck_url(name)),
         ..Layout::default()
     })
 }

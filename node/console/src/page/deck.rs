@@ -11,14 +11,10 @@ use super::{PAGE_ROWS, PageQuery};
 use crate::client::ConsoleUser;
 use crate::form::Form;
 use crate::list::List;
-use crate::text::{given, grouped, quoted, with_options, with_query};
+use crate::text::{given, grouped, quoted, with_options};
 use crate::widget::{
     Tone, badge, card, download, failure, filter_form, heading, next_page, render, search_field,
 };
-
-pub(crate) fn url(name: &str) -> String {
-    with_query("#/decks/show", &[("name", name)])
-}
 
 pub(super) async fn page(user: &ConsoleUser, query: &PageQuery) -> Html {
     let name = query.name.as_str();

@@ -40,7 +40,7 @@ fn list(user: &ConsoleUser, decks: &[DeckView]) -> Html {
     List::new(decks, user.now())
         .id(|deck| format!("deck-{}", deck.name))
         .cell("Deck", |deck, name| {
-            html! { a href=(super::deck::url(&deck.name)) { (name) } @if let Some(base) = &deck.base { small { "a markup on " (base) } } }
+            html! { a href=(crate::text::deck_url(&deck.name)) { (name) } @if let Some(base) = &deck.base { small { "a markup on " (base) } } }
         })
         .cell("Version", |deck, _| match &deck.rates {
             Some(id) => html! { code title=(id) { (format!("{id:.12}")) } },

@@ -1,7 +1,7 @@
 //! Parsing of prices and billing increments.
 
 use super::{RowProblem, vocabulary};
-use crate::{InvalidPrice, Price};
+use crate::{InvalidPrice, Price, Steps};
 
 /// Parses a price such as `0.0042`, `0,0042 €` or `USD 1,234.50`. The last separator is that of the
 /// decimals.
@@ -54,11 +54,11 @@ pub(super) fn decimal_mark(cell: &str) -> Option<char> {
 
 /// Parses an increment (`6`, `60s`), or a minimum and an increment (`30/6`, `60+1`, `1-1`), in
 /// seconds.
-pub(crate) fn seconds(cell: &str) -> Result<(Option<u16>, u16), RowProblem> {
+pub(super) fn seconds(cell: &str) -> Result<(Option<u16>, u16), RowProblem> {
     let one = |text: &str| {
         let text = text.trim();
         let (number, unit) = text.split_at(text.bytes().take_while(u8::is_ascii_digit).count());
-        let number = number.parse::<u16>().ok().filter(|seconds| *seconds <= MAX_SECONDS);
+        let number = number.parse::<u16>().ok().filter(|seconds| *seconds <= Steps::MAX_SECONDS);
         match (number, unit.trim().to_ascii_lowercase().as_str()) {
             (Some(seconds), "" | ".0" | ".00" | "s" | "sec" | "secs" | "second" | "seconds") => {
                 Ok(seconds)
@@ -73,7 +73,3 @@ pub(crate) fn seconds(cell: &str) -> Result<(Option<u16>, u16), RowProblem> {
         None => Ok((None, one(cell)?)),
     }
 }
-
-/// The largest minimum or increment. It also rejects cells that a spreadsheet has converted to a
-/// date serial number.
-const MAX_SECONDS: u16 = 3_600;

@@ -26,11 +26,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use holdline_table::{PREVIEW_ROWS, Sheet, SheetReader, TableError, is_workbook, shortened};
 use holdline_types::{Millis, RatesId};
 
-pub(crate) use cells::seconds;
 pub use dates::DateReader;
 pub use error::{ImportError, RowError, RowProblem};
 
-use crate::layer::{Layer, MAX_LAYER_ROWS};
+use crate::layer::MAX_LAYER_ROWS;
+use crate::table::Layer;
 use crate::{Column, DeckLayout, DialPrefix, MAX_RATES, RateStatus, RateTable, Steps, Tariff};
 use builder::TableBuilder;
 use conventions::Conventions;

@@ -65,7 +65,7 @@ impl From<ImportError> for CliError {
 
 fn read(path: &Path, columns: &[rows::Column], key: &'static str) -> Result<rows::Rows, CliError> {
     const MAX_BYTES: usize = 16 << 20;
-    rows::Rows::parse(&crate::command::read_file(path, MAX_BYTES)?, columns, key).map_err(|error| {
+    rows::Rows::parse(&crate::file::read(path, MAX_BYTES)?, columns, key).map_err(|error| {
         CliError::Command { exit_code: USAGE, error: format!("{}: {error}", path.display()).into() }
     })
 }
