@@ -160,6 +160,7 @@ mod tests {
             "PUT /v1/config",
             "PUT /v1/decks/{name}",
             "PUT /v1/decks/{name}/markup",
+            "PUT /v1/decks/{name}/prices/{prefix}",
             "PUT /v1/profiles/{name}",
         ];
         assert_eq!(wide, expected);

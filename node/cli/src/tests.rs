@@ -173,7 +173,7 @@ fn call_show_prints_legs_owners_and_deadline() {
     let expected = cluster.fill_in(&format!(
         "\
 call       {call}
-status     in-progress, inbound
+status     in-progress
 state      confirmed, step *
 tenant     default
 from       sip:alice@office.example

@@ -61,11 +61,11 @@ async fn each_role_sees_only_the_pages_and_actions_that_it_may_use() {
     let nav = html(&console, TOKEN, "home", "nav").await;
     let sections = attributes(&nav, "href").into_iter().zip(attributes(&nav, "data-key"));
     for (role, tenant, keys, may_act) in [
-        (Admin, None, "ocsaevdipwqtrmlbzjnfxyu", true),
-        (Operator, None, "ocsaevdipwqtrmlbzjnfx", true),
+        (Admin, None, "ocsaehvdipwqtrmlbzjnfxyu", true),
+        (Operator, None, "ocsaehvdipwqtrmlbzjnfx", true),
         (Viewer, None, "osaevpwqtrmznfx", false),
-        (Billing, None, "csemx", false),
-        (Admin, Some("acme"), "csevdipwtyu", false),
+        (Billing, None, "csehmx", false),
+        (Admin, Some("acme"), "csehvdipwtyu", false),
         (Viewer, Some("acme"), "sevpwt", false),
     ] {
         let token = cluster.grant(keys, role, tenant);

@@ -195,6 +195,7 @@ async fn every_example_of_a_change_succeeds_and_logs_its_intent_and_then_its_eff
         [
             "setAuditRetention",
             "acceptCdrLoss",
+            "rerateCdrs",
             "finalizeUpgrade",
             "initCluster",
             "undrainNode",

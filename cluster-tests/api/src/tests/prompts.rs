@@ -26,7 +26,7 @@ async fn a_prompt_is_stored_in_chunks_and_only_its_tenant_sees_it() {
         ("DELETE /v1/prompts/closed?tenant=default&yes=true".to_owned(), 403),
         ("PUT /v1/prompts/menu <html>".to_owned(), 400),
         ("PUT /v1/prompts/a:b ID3".to_owned(), 400),
-        (format!("PUT /v1/prompts/menu ID3{}", "x".repeat(4 << 20)), 413),
+        (format!("PUT /v1/prompts/menu ID3{}", "x".repeat(holdline_api::MAX_PROMPT_BYTES)), 413),
     ] {
         assert_eq!(own(&line).await.status, status, "{line:.60}");
     }

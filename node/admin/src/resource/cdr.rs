@@ -40,8 +40,8 @@ use crate::{AdminLimits, Caller, params};
 const NDJSON: &str = "application/x-ndjson";
 const CSV: &str = "text/csv; charset=utf-8; header=present";
 
-/// The CDRs that an export reads at once: about 400 KiB.
-const EXPORT_PAGE: usize = 512;
+/// The CDRs that an export reads at once: about 200 KiB as JSON. As CSV, four times as many take that much.
+const EXPORT_PAGE: usize = 128;
 
 /// The approximate length of a line of an export.
 const LINE_BYTES: usize = 768;
@@ -294,7 +294,8 @@ impl CdrExport {
     }
 
     async fn page(&mut self) -> Result<Vec<u8>, ClusterApiError> {
-        let limit = usize::try_from(self.remaining).unwrap_or(EXPORT_PAGE).min(EXPORT_PAGE);
+        let most = EXPORT_PAGE * if self.format == ExportFormat::Jsonl { 1 } else { 4 };
+        let limit = usize::try_from(self.remaining).unwrap_or(most).min(most);
         self.has_ended = limit == 0;
         if self.has_ended {
             return Ok(Vec::new());

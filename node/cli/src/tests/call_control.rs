@@ -32,7 +32,10 @@ fn a_repeat_with_the_same_key_shows_the_first_call() {
     let listed = shown(&cluster, &["call", "list", "--status", "queued"]);
     assert_eq!(listed.lines().count(), 3, "{listed}");
     let id = first.split(' ').nth(1).unwrap();
-    has(&shown(&cluster, &["call", "show", id]), &["queued, outbound-api", "metadata order=A-17"]);
+    has(
+        &shown(&cluster, &["call", "show", id]),
+        &["queued, placed by the API", "metadata order=A-17"],
+    );
     has(&listed, &["api>"]);
     has(&shown(&cluster, &["call", "show", &format!("CA{id}000000000000")]), &[id]);
 }
@@ -58,7 +61,7 @@ fn orders_are_confirmed_or_rejected_with_their_cause() {
     let ended = cluster.call("49692", 486);
     has(&line(&cluster, &format!("call digits {call} 12#")).out, &["digits to the callee"]);
     has(&line(&cluster, &format!("call hold {call}")).out, &[&format!("holding call {call}")]);
-    has(&line(&cluster, &format!("call show {call}")).out, &["in-progress, inbound, on hold"]);
+    has(&line(&cluster, &format!("call show {call}")).out, &["in-progress, on hold"]);
     has(&line(&cluster, "call list").out, &[" held "]);
     let (code, error) = line(&cluster, &format!("call transfer {ended} +4930555103")).error();
     assert!(code == FAILED && error.contains("the call has ended"), "{error}");

@@ -100,7 +100,7 @@ fn changes_are_merged_and_each_version_can_be_looked_up() {
     with(&["deck", "apply", "a", "--yes"], complete).assert_success();
     let planned = with(&["deck", "apply", "a", "--merge", "--dry-run"], changes).out;
     has(&planned, &["0 removed or blocked", "1 decreased", "prices far out of line: 1"]);
-    with(&["deck", "apply", "a", "--merge"], changes).assert_success();
+    with(&["deck", "apply", "a", "--merge", "--yes"], changes).assert_success();
     has(&price(&[]), &["1/1 60 s 0.0090 EUR"]);
     has(&shown(&cluster, &["deck", "export", "a"]), &["49,\"\",0.0050,", "4915,\"\",0.0090,"]);
     let history = shown(&cluster, &["deck", "history", "a"]);
@@ -120,7 +120,7 @@ fn a_large_file_that_is_confirmed_in_advance_is_uploaded_once() {
     // The first deck of a trunk needs confirmation.
     let audited_uploads = |padding: usize| {
         let cluster = TestCluster::of(1);
-        let file = written(&format!("prefix,rate\n49,0.1\n{}", "\n".repeat(padding)));
+        let file = written(&format!("prefix,EUR\n49,0.1\n{}", "\n".repeat(padding)));
         shown(&cluster, &["deck", "apply", "a", "--yes", file.path().to_str().unwrap()]);
         shown(&cluster, &["audit", "export"]).matches("/v1/decks/a").count()
     };
@@ -140,7 +140,7 @@ fn a_markup_follows_the_workbooks_that_are_imported_into_its_base() {
     let price = |caller| shown(&cluster, &["deck", "lookup", "+49151", "--deck=retail", caller]);
     has(&price("--caller=+33123456789"), &["0.0235 for origin EEA"]);
     has(&price("--caller=anonymous"), &["0.3760 for origin non-EEA"]);
-    let next = written("code,EUR\n4915,0.02\n");
+    let next = written("code,EUR,increment\n4915,0.02,60/60\n");
     let next = next.path().to_str().unwrap();
     shown(&cluster, &["deck", "apply", "a", next, "--yes"]);
     has(&price("--caller=anonymous"), &["0.0260 EUR"]);

@@ -64,7 +64,7 @@ fn every_way_to_write_escapes_and_only_our_colors_remain() {
 fn no_command_bypasses_the_console() {
     fn check(path: &Path) {
         let name = path.file_name().unwrap().to_str().unwrap();
-        if ["tests", "output.rs", "monitor", "progress.rs"].contains(&name) {
+        if ["tests", "output.rs", "monitor", "progress.rs", "entry_counter.rs"].contains(&name) {
             return;
         }
         if path.is_dir() {

@@ -101,10 +101,10 @@ fn sample_decks_give_the_expected_lookups_and_prices() {
 #[test]
 fn every_invalid_row_is_reported_and_the_corrected_deck_is_accepted() {
     let expected = "4 rows are invalid\n\
-        line 2: \"4.9152E+12\": the prefix is in scientific notation and has lost digits: format the column as text and export the file again\n\
+        line 2, column \"Prefix\": \"4.9152E+12\": the prefix is in scientific notation and has lost digits: format the column as text and export the file again\n\
         line 4: \"33\": 33 has two different rates with the same effective date (the first is on line 3): remove one\n\
-        line 7: \"-0.01\": the price is negative\n\
-        line 8: \"0.0O5\": not a number: it contains the letter O";
+        line 7, column \"Rate\": \"-0.01\": the price is negative\n\
+        line 8, column \"Rate\": \"0.0O5\": not a number: it contains the letter O";
     for end in ["\n", "\r\n", "\r"] {
         assert_eq!(read(INVALID.replace('\n', end)).unwrap_err().to_string(), expected);
     }

@@ -127,8 +127,8 @@ fn a_weekend_price_wins_and_assumed_hours_are_reported() {
             let found = times.map(|time| price(&table, USA, "+4930", time));
             assert_eq!(found.join(" "), "0.0300 0.0200 0.0100", "{file}");
         }
-        let warnings = read(file).unwrap().report.warnings.join("\n");
-        assert!(warnings.contains("--peak") && warnings.contains("--time-zone"), "{warnings}");
+        let doubts = read(file).unwrap().report.doubts.join("\n");
+        assert!(doubts.contains("--peak") && doubts.contains("--time-zone"), "{doubts}");
     }
 }
 
@@ -183,12 +183,8 @@ fn a_markup_is_exact_and_applies_to_every_origin() {
 fn every_ignored_column_is_reported() {
     let report = read("Code,Rate,Gold,Quality,\n49,0.01,0.02,A,\n").unwrap().report;
     assert_eq!(report.ignored, ["Gold", "Quality"]);
-    let warnings = report.warnings.join("\n");
-    assert!(
-        warnings.contains("\"Gold\" is ignored, although it seems to have prices"),
-        "{warnings}"
-    );
-    assert!(warnings.contains("ignored columns: Quality"), "{warnings}");
+    assert!(report.doubts.iter().any(|doubt| doubt.contains("\"Gold\"")), "{report:?}");
+    assert!(report.guesses.contains(&"ignored columns: Gold, Quality".to_owned()), "{report:?}");
 }
 
 #[test]

@@ -34,7 +34,7 @@ fn times_of_day_are_read_from_a_named_sheet() {
 #[test]
 fn an_error_names_the_sheet_and_the_row() {
     let error = of_sheet("Changes").unwrap_err().to_string();
-    assert!(error.starts_with("sheet \"Changes\": 1 row is invalid\nrow 1000000: "), "{error}");
+    assert!(error.starts_with("sheet \"Changes\": 1 row is invalid\nrow 1000000, "), "{error}");
     assert_matches!(of_sheet("Gold"), Err(ImportError::UnknownSheet { .. }));
     let xls = read(b"\xd0\xcf\x11\xe0\xa1\xb1\x1a\xe1").unwrap_err().to_string();
     assert!(xls.contains("save it as XLSX"), "{xls}");

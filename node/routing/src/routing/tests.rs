@@ -279,12 +279,14 @@ fn a_route_for_the_text_of_the_service_urn_does_not_take_emergency_calls() {
 
 #[test]
 fn tenants_of_microsoft_teams_are_told_apart_by_the_host_that_they_call() {
-    let teams = |name: &str| {
-        let mut trunk = certified(name, "teams.test", true, &["10.0.0.0/8"]);
+    let teams = |name: &str, sources: &str| {
+        let mut trunk = certified(name, "teams.test", true, &[sources]);
         trunk.policy.local.advertise = Some(format!("{name}.sbc.test:5061").into());
         trunk
     };
-    let routing = Routing::new(vec![teams("acme"), teams("globex")], vec![]).unwrap();
+    let routing =
+        Routing::new(vec![teams("acme", "10.0.0.0/8"), teams("globex", "0.0.0.0/32")], vec![])
+            .unwrap();
     let first = routing.trunk(&"acme".into()).unwrap();
     for (host, owner) in [("acme", "acme"), ("GLOBEX", "globex"), ("other", "acme")] {
         let uri = format!("sip:+4930123456@{host}.sbc.test:5061;user=phone");

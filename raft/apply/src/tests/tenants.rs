@@ -490,7 +490,7 @@ fn prompts_and_unfinished_uploads_are_bounded() {
     let mut world = World::new();
     world.edit(vec![plain("acme")]).unwrap();
     let numbered = |upload: u64, chunks| prompt("acme", &upload.to_string(), upload, chunks);
-    assert_matches!(world.upload(&numbered(0, 129), 0), Err(Rejection::OutOfBounds { .. }));
+    assert_matches!(world.upload(&numbered(0, 513), 0), Err(Rejection::OutOfBounds { .. }));
     for upload in 1..=5 {
         world.upload(&numbered(upload, 2), 0).unwrap();
     }
