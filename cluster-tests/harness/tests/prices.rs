@@ -72,7 +72,7 @@ async fn past_calls_are_priced_again_and_each_difference_is_booked_once() {
     for price in ["0.09", "0.08", "0.06", "0.07"] {
         cli(cluster, &format!("deck set retail 1 {price}"));
     }
-    assert_needs_confirmation(cluster, &format!("cdr rerate {month} --book"), "credits 1");
+    assert_needs_confirmation(cluster, &format!("cdr rerate {month} --book"), "0.0600 EUR");
     has(&rerate("--book"), &["0.0800,0.0800,0.0600,EUR"]);
     has(&rerate("--book"), &["0.0800,0.0800,0.0000,EUR"]);
     cli(cluster, "deck set retail 1 0.08");
@@ -88,10 +88,16 @@ async fn past_calls_are_priced_again_and_each_difference_is_booked_once() {
         &compared,
         &[
             "caller 3 1 1 1",
-            "goes to callee, not other; costs 0.0800, not 0.0500",
+            "goes to callee, not other; is priced at 0.0800, not 0.0500",
             "4 caller +999123456 rejected with",
         ],
     );
+
+    // A later price displaces that of the calls, which must not fall back to a shorter prefix.
+    let later = cdrs.iter().map(|cdr| cdr.ended_at).max().unwrap().plus_ms(1_000);
+    write(cluster, "later.csv", &format!("prefix,rate,effective date\n*,0.05,\n1,0.09,{later}\n"));
+    cli(cluster, "deck apply retail later.csv --merge");
+    has(&rerate(""), &["caller,2,0,2,0.2000,0.2000,0.0000,"]);
 
     // The leader has had time to collect the old versions, and a node that starts needs the first.
     tokio::time::sleep(std::time::Duration::from_secs(10)).await;

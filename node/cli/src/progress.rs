@@ -27,6 +27,8 @@ impl Progress {
         if self.bar.elapsed() < QUIET_FOR {
             return;
         }
+        // Each of the following calls may draw a frame.
+        self.bar.set_message(text());
         if !self.is_drawn || self.bar.length().is_some() != total.is_some() {
             let template = if total.is_some() {
                 "[{bar:25}] {percent:>2} %, {msg}"
@@ -37,15 +39,14 @@ impl Progress {
                 .unwrap_or_else(|_| ProgressStyle::default_bar());
             self.bar.set_style(style.progress_chars("#.").tick_chars("|/-\\ "));
         }
-        if !std::mem::replace(&mut self.is_drawn, true) {
-            self.bar.set_draw_target(ProgressDrawTarget::stderr());
-        }
         total.map_or_else(
             || self.bar.unset_length(),
             |total| self.bar.set_length(total.max(done + done / 99 + 1)),
         );
         self.bar.set_position(done);
-        self.bar.set_message(text());
+        if !std::mem::replace(&mut self.is_drawn, true) {
+            self.bar.set_draw_target(ProgressDrawTarget::stderr());
+        }
     }
 
     pub(crate) fn show_bytes(&mut self, bytes: u64, total: Option<u64>) {

@@ -82,6 +82,20 @@ impl RateTable {
         self.tariffs.iter().map(|tariff| tariff.from).max().unwrap_or_default()
     }
 
+    /// Returns the longest prefix of a number that has a series of rates which starts after `at`. An import
+    /// drops the rates that have ended, so the table cannot tell what that series was at that time.
+    #[must_use]
+    pub fn unknown_before(&self, number: DialPrefix, at: Millis) -> Option<DialPrefix> {
+        let mut shorter = std::iter::successors(Some(number), |prefix| prefix.shorter());
+        let own = shorter.find(|prefix| {
+            let mut scope = None;
+            self.rates_of(*prefix).any(|DeckRate { tariff, .. }| {
+                scope.replace(tariff.scope()) != Some(tariff.scope()) && tariff.from > at
+            })
+        });
+        own.max(self.base.as_ref().and_then(|base| base.unknown_before(number, at)))
+    }
+
     /// Compares this table with one that replaces it at the time `at`.
     #[must_use]
     pub fn changes(&self, new: &Self, at: Millis) -> RateChanges {

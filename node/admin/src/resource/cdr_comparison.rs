@@ -317,12 +317,15 @@ impl ForeignCall {
             row.repriced = 1;
             let why = rate.map_or("it has no rate".to_owned(), |rate| {
                 let terms = rate.terms;
+                let fee = (terms.connect_fee.0 > 0)
+                    .then(|| format!(", plus {} per call", terms.connect_fee))
+                    .unwrap_or_default();
                 format!(
-                    "deck {} has +{} at {}, billed {}/{}",
+                    "deck {} has +{} at {}, billed {}/{}{fee}",
                     rate.deck, rate.prefix, terms.per_minute, terms.minimum_s, terms.increment_s
                 )
             });
-            differences.push(format!("costs {}, not {was}: {why}", row.new_price));
+            differences.push(format!("is priced at {}, not {was}: {why}", row.new_price));
         }
         (row, differences.join("; "))
     }

@@ -212,12 +212,7 @@ impl Rerates {
             due.extend((top_up.amount != Money::ZERO).then_some((row, top_up)));
         }
         if !due.is_empty() && !yes {
-            let charged = due.iter().filter(|(_, top_up)| top_up.amount < Money::ZERO).count();
-            let effect = format!(
-                "charges {} more for {month}, and credits {}",
-                counted(charged, "tenant"),
-                due.len() - charged
-            );
+            let effect = effect(month, due.iter().map(|(row, top_up)| (top_up, row.currency)));
             return Err(ClusterApiError::unconfirmed(effect).into());
         }
         let count = due.len();
@@ -255,6 +250,25 @@ fn add(rows: &mut Rows, cdr: &Cdr, routing: &Routing, deck: Option<&str>) {
     row.difference = row.new_price - row.price;
     row.cost += cdr.rating.cost.unwrap_or_default();
     row.new_cost += new.cost;
+}
+
+/// Describes a booking by its sums, and names the tenant of each that has only one.
+fn effect<'a>(month: &str, due: impl Iterator<Item = (&'a TopUp, Option<Currency>)>) -> String {
+    let mut groups = BTreeMap::<_, Vec<&TopUp>>::new();
+    for (top_up, currency) in due {
+        groups.entry((top_up.amount > Money::ZERO, currency)).or_default().push(top_up);
+    }
+    let parts = groups.into_iter().map(|((is_credit, currency), top_ups)| {
+        let sum = top_ups.iter().fold(Money::ZERO, |sum, top_up| sum + top_up.amount);
+        let (verb, sum) = if is_credit { ("credits", sum) } else { ("charges", Money::ZERO - sum) };
+        let whom = match top_ups.as_slice() {
+            [only] => format!("tenant \"{}\"", only.tenant),
+            all => counted(all.len(), "tenant"),
+        };
+        let currency = currency.map(|code| format!(" {code}")).unwrap_or_default();
+        format!("{verb} {whom} {sum}{currency}")
+    });
+    format!("{} for {month}", parts.collect::<Vec<_>>().join(", and "))
 }
 
 /// Subtracts the earlier adjustments whose keys start with that of `whole`, and gives it the next key.

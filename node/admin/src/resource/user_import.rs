@@ -146,6 +146,7 @@ impl Planner {
     fn plan(&self, state: &StateReader, file: UserFile) -> Result<UserPlan, Refusal> {
         let mut plan = UserPlan::default();
         plan.view.understood = file.notes;
+        let mut weak = Vec::new();
         for (position, listed) in file.users.into_iter().enumerate() {
             let ListedUser { line, secret, is_weak, .. } = listed;
             let before = state.user(&listed.aor).map_err(Refusal::Unreadable)?;
@@ -154,6 +155,7 @@ impl Planner {
             let UserRecord { aor, tenant, .. } = &record;
             plan.tenants.entry(tenant.clone()).or_insert(line);
             plan.view.weak += usize::from(is_weak);
+            weak.extend((is_weak && weak.len() < PREVIEW_ROWS).then(|| aor.to_string()));
             plan.view.hashed += usize::from(!matches!(secret, Secret::Password { .. }));
             plan.view.understood.extend((position < PREVIEW_ROWS).then(|| match secret {
                 Secret::Password { characters } => format!(
@@ -203,9 +205,9 @@ impl Planner {
         self.check_room(state, plan.view.added as u64)?;
         if plan.view.weak > 0 {
             plan.view.warnings.push(format!(
-                "weak passwords: {}; they are easily guessed, or shorter than {MIN_PASSWORD} characters: \
-                 replace them with holdline user add --replace --generate",
-                plan.view.weak
+                "users with weak passwords include {}: those are easily guessed, or shorter than {MIN_PASSWORD} \
+                 characters; replace each with holdline user add USER --replace --generate",
+                weak.join(", ")
             ));
         }
         Ok(plan)

@@ -70,24 +70,30 @@ impl SummaryArgs {
         let title = format!("calls that ended between {from} and {to} UTC{days}");
         let mut columns: Vec<_> = self.by.iter().map(|dimension| column_of(dimension)).collect();
         columns.extend(["Attempts", "Answered", "Rejected", "ASR", "Minutes", "Billed seconds"]);
-        if summary.totals.iter().any(|total| total.side_charges > 0) {
+        // A script needs the same columns for every period.
+        let is_csv = self.format.is_csv();
+        if is_csv || summary.totals.iter().any(|total| total.side_charges > 0) {
             columns.push("Side charges");
         }
         let has_findings =
             summary.totals.iter().any(|total| total.unpriced + total.ack_missing > 0);
-        if self.wide || has_findings {
+        if self.wide || is_csv || has_findings {
             columns.extend(["PDD", "Unpriced", "No ACK"]);
         }
-        columns.extend(["Price", "Cost", "Margin", "Currency"]);
+        columns.push("Price");
+        // A tenant's token sees no costs.
+        if summary.totals.iter().any(|total| total.cost.is_some()) {
+            columns.extend(["Cost", "Margin"]);
+        }
+        columns.push("Currency");
         let mut grid = Grid::wide(&summary.rows).only(&columns);
-        let totals = if self.format.is_csv() { &[][..] } else { &summary.totals };
+        let totals = if is_csv { &[][..] } else { &summary.totals };
         for mut total in Grid::wide(totals).only(&columns).rows {
             total[..self.by.len()].fill(Cell::Text(String::new()));
             total[0] = "total".to_cell();
             grid.rows.push(total);
         }
-        // A tenant's token sees no costs.
-        self.format.print(&title, &grid.without_empty(&["Cost", "Margin"]), output)?;
+        self.format.print(&title, &grid, output)?;
         if summary.rows.is_empty() {
             output.note("no calls match; check the period and the spelling of the filters");
         }

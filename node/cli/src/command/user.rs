@@ -206,10 +206,7 @@ fn import(
         output,
     )?;
     if !query.dry_run {
-        output.line(&format!(
-            "{} imported",
-            api::counted(view.added + view.replaced + view.unchanged, "user")
-        ))?;
+        output.line(&format!("{} imported", api::counted(view.added + view.replaced, "user")))?;
     }
     Ok(())
 }

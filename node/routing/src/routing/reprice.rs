@@ -1,6 +1,7 @@
 //! What a past call would have cost under this routing table.
 
-use holdline_model::{Cdr, Money, Pricing, Rate, TransferKind};
+use holdline_deck::DialPrefix;
+use holdline_model::{Cdr, Millis, Money, Pricing, Rate, TransferKind};
 
 use super::{Routing, SaleRequest};
 use crate::{CallOrigin, Steps};
@@ -50,8 +51,15 @@ impl Routing {
         };
         let fits =
             |rate: &&Rate| rate.currency.zip(cdr.currency()).is_none_or(|(own, was)| own == was);
-        let charge = |rate: Option<&Rate>| Some(rate.filter(fits)?.charge(cdr.duration_ms));
+        let is_known = |is: Option<&Rate>, was: Option<&Rate>| {
+            self.knows_rate(&number, cdr.started_at, is, was)
+        };
+        let sold = cdr.pricing().rate();
+        let charge = |rate: Option<&Rate>| {
+            Some(rate.filter(|_| is_known(rate, sold)).filter(fits)?.charge(cdr.duration_ms))
+        };
         let of_pricing = |pricing: Pricing| match pricing {
+            Pricing::Free | Pricing::NoDeck if !is_known(None, sold) => None,
             Pricing::Free => Some(Money::ZERO),
             Pricing::NoDeck => cdr.rating.price.is_none().then_some(Money::ZERO),
             Pricing::Rated(_) | Pricing::Unpriced => charge(pricing.rate()),
@@ -92,7 +100,24 @@ impl Routing {
             _ if is_inbound => self.inbound_cost(&number, &origin, steps),
             trunk => trunk.as_ref().and_then(|trunk| self.cost_rate(trunk, &number, &origin)),
         };
-        let cost = cost_rate.as_deref().filter(fits).map(|rate| rate.charge(cdr.rating.cost_ms()));
+        let cost = cost_rate.as_deref().filter(fits);
+        let cost = cost.filter(|_| is_known(cost, cdr.rating.cost_rate.as_deref()));
+        let cost = cost.map(|rate| rate.charge(cdr.rating.cost_ms()));
         Repriced { price, cost: cost.or(cdr.rating.cost).unwrap_or_default() }
+    }
+
+    /// Returns whether `is` was a deck's rate at the time `at`, and is not found only because the deck has
+    /// dropped a closer one that has ended since. `was` is the rate that the call got.
+    fn knows_rate(&self, number: &str, at: Millis, is: Option<&Rate>, was: Option<&Rate>) -> bool {
+        let later = || {
+            let deck = self.sell_decks.get(&is.or(was)?.deck)?.rates.as_ref()?;
+            Some(deck.table.unknown_before(DialPrefix::of_number(number)?, at)?.to_string())
+        };
+        let Some(later) = later() else { return true };
+        is.is_some_and(|is| {
+            // If the call got the same prefix, a longer one is new.
+            let is_same = was.is_some_and(|was| (&was.deck, &was.prefix) == (&is.deck, &is.prefix));
+            later.len() < is.prefix.len() || (is_same && later != is.prefix.as_str())
+        })
     }
 }
