@@ -93,6 +93,18 @@ async fn past_calls_are_priced_again_and_each_difference_is_booked_once() {
         ],
     );
 
+    for (heading, expected) in [
+        ("Price (EUR)", "is priced at 0.1600, not 9.9900"),
+        ("Charged amount USD", "is priced in EUR, not USD"),
+        ("Fee", "prices are not compared"),
+    ] {
+        let file = format!("start,callee,seconds,{heading}\n2026-12-24 10:00,1001000,61,9.99\n");
+        write(cluster, "one.csv", &file);
+        has(&cli(cluster, "cdr rerate one.csv --trunk-in caller"), &[expected]);
+    }
+    assert_rejected(cluster, "tenant top-up caller 1 --key rerate-2026-12-1", "kept for");
+    assert_rejected(cluster, "cdr export --format statement", "for one tenant");
+
     // A later price displaces that of the calls, which must not fall back to a shorter prefix.
     let later = cdrs.iter().map(|cdr| cdr.ended_at).max().unwrap().plus_ms(1_000);
     write(cluster, "later.csv", &format!("prefix,rate,effective date\n*,0.05,\n1,0.09,{later}\n"));

@@ -20,7 +20,7 @@ pub struct RateChanges {
     pub increased: usize,
     /// Prefixes for which a one-minute call costs less.
     pub decreased: usize,
-    /// Those of the last two kinds whose price is multiplied or divided by ten or more.
+    /// Those of the last two kinds whose price is multiplied or divided by ten or more, or falls to 0.
     pub tenfold: usize,
 }
 
@@ -117,7 +117,10 @@ impl RateTable {
                 None if change.is.is_some() => &mut changes.added,
                 None => &mut changes.removed,
             } += 1;
-            changes.tenfold += usize::from(factor >= 10);
+            let is_free = |rate: DeckRate<'_>| rate.tariff.minute() == Default::default();
+            let is_freed =
+                change.was.zip(change.is).is_some_and(|(was, is)| is_free(is) && !is_free(was));
+            changes.tenfold += usize::from(factor >= 10 || is_freed);
             visit(change);
         };
         let removal = |was: &PricedPrefix<'a>| PriceChange {

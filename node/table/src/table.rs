@@ -245,7 +245,9 @@ impl Records<'_> {
         }
         for &(index, inactive) in &self.switches {
             let cell = row.cell(index);
-            if boolean(cell) == Some(inactive) || is_among(&cell.to_lowercase(), INACTIVE) {
+            if boolean(cell) == Some(inactive)
+                || [INACTIVE, ENDED].iter().any(|all| is_among(&key_of(cell), all))
+            {
                 let column = self.table.heading(index);
                 return Err(TableError::Inactive {
                     line: row.line,
@@ -276,4 +278,6 @@ fn is_among(word: &str, words: &str) -> bool {
 
 const INACTIVE: &str = "disabled inactive blocked barred suspended locked deleted cancelled canceled \
     terminated closed released gesperrt inaktiv gekündigt";
+const ENDED: &str =
+    "on_hold ported_out port_out expired disconnected paused frozen not_active deactivated";
 const ACTIVE: &str = "enabled active status state aktiv allowed";

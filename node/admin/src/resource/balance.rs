@@ -134,6 +134,9 @@ impl Balances {
     }
 }
 
+/// The start of the keys of the top-ups that a repricing books.
+pub(super) const ADJUSTMENT_KEY: &str = "rerate-";
+
 fn idempotency_key(headers: &HeaderMap) -> Option<String> {
     Some(headers.get("idempotency-key")?.to_str().ok()?.to_owned())
 }
@@ -145,6 +148,8 @@ fn validate(amount: Money, key: &str, note: &str) -> Result<(), Problem> {
         "the amount is zero".to_owned()
     } else if key.is_empty() {
         "the top-up has no key, so a retry could add the amount twice".to_owned()
+    } else if key.starts_with(ADJUSTMENT_KEY) {
+        format!("keys that start with {ADJUSTMENT_KEY:?} are kept for cdr rerate")
     } else if !is_one_line(key) || !is_one_line(note) {
         format!("the key and the note must each be one line of at most {most} bytes")
     } else {

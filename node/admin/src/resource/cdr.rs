@@ -152,6 +152,9 @@ impl CdrApi<Context> for Cdrs {
             after,
             ..CdrQuery::default()
         };
+        if query.format == ExportFormat::Statement && search.tenant.is_none() {
+            return Err(BadRequest::problem("a statement is for one tenant", "name it (--tenant)"));
+        }
         let generation = self.replica.raft.first_index();
         let retention = self.replica.state.cdr_retention();
         let export = CdrExport {

@@ -10,7 +10,7 @@ use holdline_api::{
 use holdline_call::{RouteExplanation, TestedCall};
 use holdline_deck::{DateReader, DeckZone};
 use holdline_model::tenant::DEFAULT_TENANT;
-use holdline_model::{Millis, Money, Name};
+use holdline_model::{Currency, Millis, Money, Name};
 use holdline_replica::Replica;
 use holdline_switch::active_config::ActiveConfig;
 use holdline_table::{PREVIEW_ROWS, Schema, SheetRow, Table, TableError, is_scientific, shortened};
@@ -27,6 +27,8 @@ const ROUTED_AT_ONCE: usize = 500;
 const CALLEE: &str = "received_callee callee dst dst_user called called_number calledstation callednum dialed dialed_number destination_number \
     dst_prefix_in b_number cld destination to";
 
+const PRICE: &str = "price customer_price sessionbill debit charge charged amount cost";
+
 /// The other columns, each with its headings. The first that a file has is read.
 const OTHERS: [(&str, &str); 7] = [
     (
@@ -41,7 +43,7 @@ const OTHERS: [(&str, &str); 7] = [
         "caller",
         "received_caller caller src src_user calling calling_number caller_id_number callerid caller_id src_prefix_in a_number cli from",
     ),
-    ("price", "price customer_price sessionbill debit charge charged amount cost"),
+    ("price", PRICE),
     ("tenant", "tenant customer accountcode account customer_name"),
     ("inbound trunk", "trunk_in inbound_trunk ingress_trunk"),
     (
@@ -58,6 +60,7 @@ struct ForeignCall {
     caller: Box<str>,
     callee: Box<str>,
     price: Option<Money>,
+    currency: Option<Currency>,
     tenant: Name,
     trunk_in: Option<Name>,
     trunk_out: Option<Name>,
@@ -75,6 +78,8 @@ struct RowReader<'a> {
     table: &'a Table<'a>,
     callee: usize,
     columns: [Option<usize>; 7],
+    /// The column with the currency, and that in the heading of the price.
+    currency: (Option<usize>, Option<Currency>),
     dates: DateReader,
     config: &'a ActiveConfig,
     query: &'a CompareQuery,
@@ -154,8 +159,12 @@ fn read(
     let callee = table.column(CALLEE).map_err(failed)?.unwrap_or(0);
     let mut columns = [None; 7];
     let mut named = vec![format!("callee from {:?}", table.heading(callee))];
+    let mut currency = (table.column("currency").map_err(failed)?, None);
     for (column, (name, headings)) in columns.iter_mut().zip(OTHERS) {
         *column = table.column(headings).map_err(failed)?;
+        if column.is_none() && headings == PRICE {
+            (*column, currency.1) = qualified_price(&table)?;
+        }
         named.extend(column.map(|index| format!("{name} from {:?}", table.heading(index))));
     }
     let start = columns[0].ok_or_else(|| failed(TableError::NoColumn("start")))?;
@@ -172,7 +181,7 @@ fn read(
             .map_or(0, |(_, digits)| digits.bytes().take_while(u8::is_ascii_digit).count())
             .clamp(places, 12);
     }
-    let reader = RowReader { table: &table, callee, columns, dates, config, query };
+    let reader = RowReader { table: &table, callee, columns, currency, dates, config, query };
     let mut records = table.records(&all);
     let mut calls = Vec::new();
     while let Some(row) = records.next_row().map_err(failed)? {
@@ -180,6 +189,19 @@ fn read(
     }
     let mut understood = records.into_notes();
     understood.extend([named.join(", "), format!("times without a zone are in {zone}")]);
+    let is_read = |index: &usize| {
+        *index == callee || columns.contains(&Some(*index)) || currency.0 == Some(*index)
+    };
+    let ignored = all.iter().filter(|index| !is_read(index)).map(|index| table.heading(*index));
+    let ignored = ignored.reduce(|list, next| format!("{list}, {next}"));
+    understood.extend(ignored.map(|list| format!("ignored columns: {list}")));
+    for (column, what) in [(columns[3], "price"), (columns[6], "carrier")] {
+        understood.extend(
+            column
+                .is_none()
+                .then(|| format!("there is no column {what:?}, so {what}s are not compared")),
+        );
+    }
     understood.extend(calls.iter().take(PREVIEW_ROWS).map(
         |ForeignCall { line, at, duration_ms, caller, callee, price, tenant, .. }| {
             let price = price.map(|price| format!(" for {price}")).unwrap_or_default();
@@ -196,6 +218,30 @@ fn read(
     } else {
         Ok(CdrFile { calls, understood, precision })
     }
+}
+
+/// Finds a price under a heading such as `Charged amount` or `Price (EUR)`.
+fn qualified_price(table: &Table<'_>) -> Result<(Option<usize>, Option<Currency>), String> {
+    for (index, key) in table.keys().iter().enumerate() {
+        let is_price = |word: &&str| PRICE.split(' ').any(|known| known == *word);
+        let words = || key.split('_').filter(|word| !["total", "call", "in"].contains(word));
+        let units: Vec<&str> = words().filter(|word| !is_price(word)).collect();
+        match units.as_slice() {
+            _ if !words().any(|word| is_price(&word)) => {}
+            [] => return Ok((Some(index), None)),
+            ["cent" | "cents" | "ct" | "pence"] => {
+                let heading = table.heading(index);
+                return Err(format!(
+                    "column {heading:?}: give the prices in whole units of the currency"
+                ));
+            }
+            [code @ ("eur" | "usd" | "gbp" | "chf" | "cad" | "aud")] => {
+                return Ok((Some(index), code.parse().ok()));
+            }
+            _ => {}
+        }
+    }
+    Ok((None, None))
 }
 
 impl RowReader<'_> {
@@ -269,6 +315,11 @@ impl RowReader<'_> {
             caller: shortened(caller).into(),
             callee: shortened(callee).into(),
             price: price.map(amount).transpose()?,
+            currency: self
+                .currency
+                .0
+                .and_then(|index| row.cell(index).parse().ok())
+                .or(self.currency.1),
             tenant: of_trunk
                 .filter(|tenant| !tenant.is_empty())
                 .unwrap_or_else(|| shortened(named).into()),
@@ -313,7 +364,13 @@ impl ForeignCall {
         }
         let rate = found.record.as_ref().and_then(|record| record.sell_rate());
         row.new_price = rate.map_or(Money::ZERO, |rate| rate.charge(self.duration_ms));
-        if let Some(was) = self.price.filter(|was| (row.new_price - *was).0.abs() >= precision.0) {
+        let currencies = self.currency.zip(rate.and_then(|rate| rate.currency));
+        if let Some((was, is)) = currencies.filter(|(was, is)| was != is) {
+            row.repriced = 1;
+            differences.push(format!("is priced in {is}, not {was}"));
+        } else if let Some(was) =
+            self.price.filter(|was| (row.new_price - *was).0.abs() >= precision.0)
+        {
             row.repriced = 1;
             let why = rate.map_or("it has no rate".to_owned(), |rate| {
                 let terms = rate.terms;

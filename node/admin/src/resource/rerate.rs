@@ -20,7 +20,7 @@ use holdline_replica::Replica;
 use holdline_routing::Routing;
 use holdline_storage::{CdrQuery, StateError, StateReader};
 
-use super::balance::Balances;
+use super::balance::{ADJUSTMENT_KEY, Balances};
 use super::cdr_comparison;
 use super::retention::missing_since;
 use super::route::RouteTests;
@@ -202,7 +202,7 @@ impl Rerates {
             }
             let blank = TopUp {
                 tenant: row.tenant.clone(),
-                key: format!("rerate-{month}"),
+                key: format!("{ADJUSTMENT_KEY}{month}"),
                 amount: Money::ZERO - row.difference,
                 note: format!("the calls of {month}, priced again"),
                 actor: caller.name.to_string(),

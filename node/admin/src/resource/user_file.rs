@@ -153,6 +153,11 @@ impl Columns {
             (Some((index, text)), _) if is_scientific(text) && text.contains(['.', ',']) => {
                 return Err((index, DAMAGED.to_owned()));
             }
+            (Some((index, text)), _) if is_placeholder(text) => {
+                let cause =
+                    "this is a placeholder, or the error of a formula: export the real passwords";
+                return Err((index, cause.to_owned()));
+            }
             (Some((_, text)), _) => {
                 let logins =
                     qualified_logins(aor.user(), aor.domain()).map(|login| hashed(&login, text));
@@ -215,6 +220,11 @@ where
     [u8; N]: FromHex,
 {
     FromHex::from_hex(cell).map_err(|_| (index, format!("expected {} hexadecimal digits", 2 * N)))
+}
+
+fn is_placeholder(password: &str) -> bool {
+    password.chars().all(|next| "*•●#".contains(next))
+        || ["#NAME?", "#REF!", "#VALUE!", "#N/A", "#ERROR!", "#DIV/0!"].contains(&password)
 }
 
 const DAMAGED: &str = "a spreadsheet has turned the digits into a rounded number: format the column as text, and export it again";

@@ -71,6 +71,11 @@ pub(super) fn run(
             view.to.to_cell()
         );
         args.format.print(&title, &Grid::new(&view.rows).without_empty(&["Booked"]), output)?;
+        if view.rows.iter().any(|row| row.unpriced > 0) {
+            output.note(
+                "a call keeps its price if the deck has no rate for its number, time and currency",
+            );
+        }
         output.note(match (args.book, view.rows.is_empty()) {
             (_, true) => "no calls match; check the period and the spelling of the tenant",
             (true, false) => "the adjustments are listed by: holdline tenant top-ups NAME",
@@ -101,7 +106,7 @@ fn compare(
     output.table(&view.rows)?;
     output.line("")?;
     if view.differences.is_empty() {
-        return Ok(output.line("Holdline would have handled every call in the same way")?);
+        return Ok(output.line("no call differs in the columns that were read")?);
     }
     Ok(output.table(&view.differences)?)
 }

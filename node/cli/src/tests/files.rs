@@ -152,6 +152,13 @@ fn a_doubtful_or_oversized_table_is_refused_with_its_cause() {
         ("tenant", "name;credit_limit\nbakery;1.000\n", ":2:1: column \"credit_limit\": \"1.000\""),
         ("tenant", &format!("name\n{many}"), "more than 200000 tenants"),
         ("number", "number,target,Status\n+4930555100,trunk:carrier-a,cancelled\n", "not in use"),
+        ("tenant", "name,Billing type\nbakery,Prepaid\n", "add a column \"prepaid\""),
+        ("tenant", "name,Status\nbakery,On hold\n", "not in use"),
+        ("tenant", "name,currency,credit_limit\nbakery,EUR,$50\n", "the tenant's currency"),
+        ("tenant", "name,Balance\nbakery,50\n", "tenant top-up"),
+        ("user", "user,password\nb@example.com,********\n", "placeholder"),
+        ("user", "user,password\nb@example.com,#NAME?\n", "placeholder"),
+        ("deck", &",".repeat(3 << 20), "longer than"),
         ("number", &",".repeat(3 << 20), "longer than"),
         ("deck", &format!("prefix,EUR\n{}", ",".repeat(3 << 20)), "longer than"),
         ("user", "%PDF-1.7", "a PDF"),
@@ -169,6 +176,10 @@ fn a_tenfold_price_needs_a_confirmation_and_a_special_price_is_one_row() {
     let jump = import(&cluster, "deck", b"prefix,name,EUR\n33,France,1\n49,Germany,0.02\n", &[]);
     has(&jump.error().1, &["price of 1 prefix in deck \"retail\" tenfold"]);
     run("deck markup special --base retail");
+    for (deck, price) in [("special", "2"), ("special", "0"), ("retail", "0")] {
+        let ran = holdline(&["deck", "set", deck, "49", price, "--url", &cluster.url]);
+        has(&ran.error().1, &["tenfold"]);
+    }
     run("deck set special 49 0.015 1/1");
     run("deck set retail 33 0.012");
     run("deck markup special --base retail --percent 50");

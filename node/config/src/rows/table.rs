@@ -31,6 +31,8 @@ const MAX_LINES: usize = 2 * MAX_TENANTS;
 const SENSITIVE: &str = "credit limit balance prepaid postpaid currency deck tariff rate rates price plan channels cps max \
     allow allowed deny barring password secret guthaben kreditlimit tarif";
 
+const PREPAID: [&str; 5] = ["prepaid", "pre-paid", "prepay", "prepayment", "vorkasse"];
+
 /// A column that is read.
 struct Column {
     index: usize,
@@ -104,6 +106,7 @@ impl Import {
             cells().find(|column| column.section == ConfigSection::Tenant && column.path == "name");
         let name = name.ok_or_else(|| invalid("the line has no name", "name its tenant"))?;
         let tenant = ty::parse_name(row.cell(name.index))?;
+        check_money(table, columns, row)?;
         let mut shown = Vec::new();
         for section in SECTIONS {
             let own = || cells().filter(move |column| column.section == section);
@@ -173,6 +176,9 @@ fn check_unknown(heading: &str, known: &[String]) -> Result<(), InvalidValue> {
         .any(|word| is_section(word) || SENSITIVE.split(' ').any(|known| known == word));
     let near = nearest(&key, known.iter().map(String::as_str));
     let fix = match near {
+        _ if key == "balance" => {
+            "remove it, and add the balances with holdline tenant top-up".to_owned()
+        }
         Some(near) => format!("did you mean {near:?}? Otherwise remove the column"),
         None if is_sensitive => {
             "rename it to a key such as credit_limit, channels or trunk.address, or remove it"
@@ -181,6 +187,37 @@ fn check_unknown(heading: &str, known: &[String]) -> Result<(), InvalidValue> {
         None => return Ok(()),
     };
     Err(invalid(format!("unknown column {heading:?}"), fix))
+}
+
+/// Refuses a row that is prepaid only by a column that is not read, or has an amount in another currency.
+fn check_money(table: &Table<'_>, columns: &[Column], row: &SheetRow) -> Result<(), InvalidValue> {
+    let of = |path: &str| columns.iter().find(|column| column.path == path);
+    let currency = of("currency").map(|column| row.cell(column.index).to_uppercase());
+    let foreign: &[char] = match currency.as_deref() {
+        None | Some("") => &[],
+        Some("EUR") => &['$', '£'],
+        Some("GBP") => &['$', '€'],
+        Some(_) => &['€', '£'],
+    };
+    for (index, cell) in row.cells().enumerate() {
+        let is_prepaid = |word: &str| cell.eq_ignore_ascii_case(word);
+        let fix = match columns.iter().find(|column| column.index == index) {
+            Some(column)
+                if column.key.type_name.starts_with("amount") && cell.contains(foreign) =>
+            {
+                "write the amount in the tenant's currency"
+            }
+            None if PREPAID.into_iter().any(is_prepaid) && of("prepaid").is_none() => {
+                "the column is not read: add a column \"prepaid\" with true or false"
+            }
+            _ => continue,
+        };
+        return Err(invalid(
+            format!("column {:?}: {:?}", table.heading(index), shortened(cell)),
+            fix,
+        ));
+    }
+    Ok(())
 }
 
 /// Checks that a further line of a tenant repeats the tenant's keys, or leaves them empty.

@@ -17,8 +17,8 @@ use std::time::Duration;
 
 use holdline_api::{ReroutedView, Right};
 use holdline_config::{
-    Config, ConfigError, ConfigHistory, ConfigPlan, ConfigSection, NameKind, NewConfig, PlanError,
-    SecretCipher, SharedConfig, TenantTable,
+    Config, ConfigError, ConfigHistory, ConfigPlan, ConfigSection, DeckConfig, NameKind, NewConfig,
+    PlanError, SecretCipher, SharedConfig, TenantTable,
 };
 use holdline_deck::RateTable;
 use holdline_model::access::{AccessRole, ApiToken};
@@ -497,7 +497,8 @@ fn removed_prefixes(
         let (lost, tenfold) = compared(was.rates, is.and_then(|deck| deck.rates), context)?;
         effects.extend(lost.map(|lost| format!("removes {lost} from deck \"{}\"", was.name)));
         // A markup follows its base, which is named.
-        effects.extend((tenfold > 0 && was.base.is_none()).then(|| {
+        let tenfold = if was.base.is_some() { special_jumps(was, is, context) } else { tenfold };
+        effects.extend((tenfold > 0).then(|| {
             format!(
                 "changes the price of {} in deck \"{}\" tenfold or more",
                 counted(tenfold, "prefix"),
@@ -506,6 +507,21 @@ fn removed_prefixes(
         }));
     }
     Ok(effects)
+}
+
+/// Counts the new special prices that are ten times the price that they replace, or a tenth of it.
+fn special_jumps(was: &DeckConfig, is: Option<&DeckConfig>, context: &PlanContext) -> usize {
+    let [old, new] = [Some(was), is].map(|deck| {
+        deck.and_then(|deck| deck.markups.last()).map_or(&[][..], |markup| &markup.prices)
+    });
+    let Some(id) = was.rates.filter(|_| old != new) else { return 0 };
+    // An unreadable table must not prevent its replacement.
+    let Ok(table) = context.active.rates.marked_up(id, &was.markups) else { return 0 };
+    let prices = new.iter().filter_map(|(prefix, price)| {
+        let usual = table.lookup(*prefix, context.utc)?.tariff.rates.into_iter().max()?;
+        Some((usual.0, price.per_minute?.0))
+    });
+    prices.filter(|&(was, is)| was > 0 && was.max(is) / 10 >= was.min(is)).count()
 }
 
 /// Describes the trunks that lose destinations because they get their first deck, or another one.

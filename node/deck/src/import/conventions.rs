@@ -180,16 +180,16 @@ fn announced_date(header: &SheetHeader) -> Option<String> {
     })
 }
 
-/// Finds a line such as `Billing increment: 30/6` above a header that has no increment column.
+/// Finds a line such as `Billing increment: 30/6` in a file that has no increment column.
 fn announced_steps(header: &SheetHeader, report: &mut ImportReport) -> Option<Steps> {
     let mut steps = None;
     if header.has(Column::Minimum) || header.has(Column::Increment) {
         return steps;
     }
     let mut stated = Vec::new();
-    for line in header.preamble.iter().map(|row| row.text().to_lowercase()) {
+    for line in header.notes().map(|note| note.to_lowercase()) {
         let words = CellWords::of(&line);
-        if !words.has("billing billed increment* interval* pulse rounding *takt")
+        if !words.has("billing billed charged increment* interval* pulse rounding *takt")
             || words.has("date period cycle payment")
         {
             continue;
@@ -209,7 +209,7 @@ fn announced_steps(header: &SheetHeader, report: &mut ImportReport) -> Option<St
         [] => {}
         [(minimum, step)] => steps = Some(Steps(*minimum, *step)),
         _ => report.doubts.push(
-            "the text above the header names several increments: add an increment column, or use --increment"
+            "the notes in the file name several increments: add an increment column, or use --increment"
                 .to_owned(),
         ),
     }
@@ -312,7 +312,7 @@ impl SheetSurvey {
             };
         }
         let found = (vocabulary::currency(heading).or(self.currency))
-            .or_else(|| header.preamble.iter().find_map(|row| vocabulary::currency(&row.text())))
+            .or_else(|| header.notes().find_map(|note| vocabulary::currency(&note)))
             .or_else(|| "USD".parse().ok().filter(|_| header.has(Column::Interstate)));
         match &found {
             Some(currency) => report.guesses.push(format!("prices are in {currency}")),

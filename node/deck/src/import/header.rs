@@ -34,6 +34,8 @@ pub(super) struct SheetHeader {
     pub(super) dismissed: Vec<usize>,
     /// The rows above the header.
     pub(super) preamble: Vec<SheetRow>,
+    /// The text of the rows below the last rate.
+    footer: Vec<String>,
 }
 
 impl SheetHeader {
@@ -46,11 +48,13 @@ impl SheetHeader {
 
     /// Like [`Self::best`], but requires a prefix, a price, and the columns of the layout.
     pub(super) fn find(sheet: &Sheet<'_>, layout: &DeckLayout) -> Result<Self, ImportError> {
-        let Some(mut header) = Self::best(sheet, layout) else {
+        let best = Self::best(sheet, layout);
+        if best.as_ref().is_none_or(|header| header.missing_column().is_some()) {
             // The sample lacks a first row that is too long.
             SheetReader::new(&sheet.text, b',').next_after(0)?;
-            return Err(ImportError::Empty);
-        };
+        }
+        let mut header = best.ok_or(ImportError::Empty)?;
+        header.footer = header.footer_of(&sheet.text);
         // Unlike in CSV, a cell beyond the header of a workbook does not come from a stray delimiter.
         header.headings.resize(sheet.width.max(header.headings.len()), String::new());
         let headings = (0..header.headings.len()).map(|index| header.name(index)).collect();
@@ -114,6 +118,22 @@ impl SheetHeader {
             first_cells.push(indexes.first().copied());
         }
         Some(Self { first_cells, preamble: rows.get(..at)?.to_vec(), ..header })
+    }
+
+    fn footer_of(&self, text: &str) -> Vec<String> {
+        let start = text.floor_char_boundary(text.len().saturating_sub(MAX_FOOTER_BYTES));
+        let rows = SheetReader::sample(text.get(start..).unwrap_or_default(), self.delimiter);
+        let is_note = |row: &&SheetRow| {
+            !codes::is_code(self.cell(row, Column::Prefix))
+                && cells::price(self.cell(row, self.main_price())).is_err()
+        };
+        // The first row is cut off, or is not below a rate.
+        rows.iter().skip(1).rev().take_while(is_note).map(SheetRow::text).collect()
+    }
+
+    /// Returns the lines above the header and below the rates.
+    pub(super) fn notes(&self) -> impl Iterator<Item = String> {
+        self.preamble.iter().map(SheetRow::text).chain(self.footer.iter().cloned())
     }
 
     pub(super) fn has_headings(&self) -> bool {
@@ -350,3 +370,4 @@ fn fits<'a>(kind: HeadingKind, rank: u8, cells: impl Iterator<Item = &'a str>) -
 }
 
 const MAX_PREAMBLE: usize = 100;
+const MAX_FOOTER_BYTES: usize = 2_000;

@@ -326,6 +326,7 @@ impl Importer<'_> {
                 "line {line}: the row has no increment: add one, or use --increment"
             ));
         }
+        unread.finish(header, report);
         builder.table.scopes = parser.scopes.finish(report);
         builder.check(report)?;
         report.preview = builder.preview(&first);

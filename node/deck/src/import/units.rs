@@ -1,4 +1,4 @@
-//! The units of a file's prices, as their headings and the notes above them state them.
+//! The units of a file's prices, as their headings and its notes state them.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +15,12 @@ pub(super) type Scales = BTreeMap<usize, (u64, u64)>;
 
 /// Returns the scales, and the fees that have no unit although the prices per minute are in cents.
 pub(super) fn scales(header: &SheetHeader, report: &mut ImportReport) -> (Scales, Vec<usize>) {
-    let in_cents = header.preamble.iter().any(|row| CellWords::of(&row.text()).announces_cents());
+    let in_cents = header.notes().any(|note| CellWords::of(&note).announces_cents());
+    let is_per_second = header.notes().map(|note| CellWords::of(&note)).any(|note| {
+        note.has("rate rates price prices")
+            && note.has_pair("per", "second")
+            && !note.has("bill* charged increment* rounding min minute")
+    });
     let is_british = report.layout.currency.is_some_and(|currency| currency.as_str() == "GBP");
     let general = RATES.into_iter().chain([Column::ConnectFee]);
     let general = general.filter_map(|own| Some((header.first(own)?, own == Column::ConnectFee)));
@@ -26,7 +31,8 @@ pub(super) fn scales(header: &SheetHeader, report: &mut ImportReport) -> (Scales
     let mut has_cents = false;
     for (index, is_fee) in general.chain(variants).collect::<BTreeMap<_, _>>() {
         let name = header.name(index);
-        let heading = name.replace('¢', " cent ").replace("(c/", " cent ").replace("(c)", " cent ");
+        let signs = ["¢", "(c/", "(c)", "€c", "$c", "GBp"].into_iter();
+        let heading = signs.fold(name.clone(), |heading, sign| heading.replace(sign, " cent "));
         let words = CellWords::of(&heading);
         let has_no_unit = vocabulary::currency(&heading).is_none();
         let mut scale = (1_u64, 1_u64);
@@ -36,7 +42,15 @@ pub(super) fn scales(header: &SheetHeader, report: &mut ImportReport) -> (Scales
             );
             report.guesses.push(format!("the column {name:?} is multiplied by {factor}"));
             scale = (factor.0, Price::ONE.0);
-        } else if words.has(UNCLEAR) {
+        } else if is_per_second && !is_fee && !words.has("min minute sec second") {
+            report.doubts.push(format!(
+                "line {}, column {name:?}: a note says that the prices are per second: use --scale 60 if \
+                 they are, or --scale 1 if they are per minute",
+                header.line
+            ));
+        } else if words.has(UNCLEAR)
+            || (!is_british && (name.contains("(p)") || name.contains("(p/")))
+        {
             report.doubts.push(format!(
                 "line {}, column {name:?}: the unit of the prices is unclear: use --scale 1 for whole \
                  units of the currency, --scale 0.01 for cents, or another factor",
@@ -57,7 +71,9 @@ pub(super) fn scales(header: &SheetHeader, report: &mut ImportReport) -> (Scales
         let seconds = match words.has("hour hr stunde heure hora") && !words.has("peak busy hours")
         {
             true => Some(3_600),
-            false => words.has("sec secs second seconds sekunde").then_some(u64::from(number)),
+            false => (words.has("sec secs second seconds sekunde")
+                || words.has_pair("per", &format!("{number}s")))
+            .then_some(u64::from(number)),
         };
         if let Some(seconds) = seconds.filter(|_| !is_fee && !words.has("60 min minute bill*")) {
             report.guesses.push(format!("the column {name:?} is the price for {seconds} s"));

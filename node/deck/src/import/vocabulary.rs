@@ -68,6 +68,11 @@ impl CellWords {
         self.0.first().is_some_and(|word| is_among(word, words))
     }
 
+    /// Returns whether the last word is among the space-separated `words`.
+    pub(super) fn ends_with(&self, words: &str) -> bool {
+        self.0.last().is_some_and(|word| is_among(word, words))
+    }
+
     /// Returns the column for the callers that the text names.
     pub(super) fn origin(&self) -> Option<Column> {
         if let Some(at) = self.0.iter().position(|word| is_among(word, EEA)) {
@@ -148,7 +153,8 @@ impl CellWords {
     /// Returns the currency that the text names by its code or name.
     pub(super) fn currency(&self) -> Option<Currency> {
         let code = CURRENCIES.split(' ').find(|code| self.has(code));
-        let named = [("euro euros eurocent*", "eur"), ("pence sterling", "gbp"), ("yen", "jpy")];
+        let named =
+            [("euro euros eurocent*", "eur"), ("pence sterling gbx", "gbp"), ("yen", "jpy")];
         code.or_else(|| Some(named.iter().find(|(names, _)| self.has(names))?.1))?.parse().ok()
     }
 }
@@ -164,7 +170,7 @@ fn is_among(word: &str, words: &str) -> bool {
 }
 
 pub(super) const CENTS: &str = "cent cents ct cts eurocent eurocents pence öre øre grosz groszy rappen rp centime centimes \
-    centavos céntimos centesimi paise коп";
+    centavos céntimos centesimi paise коп gbx usc usx usdc eurc zac";
 /// The words of which the destination name of a default row may consist.
 pub(super) const DEFAULT_DESTINATION: &str = "default all any other others everything everywhere else rest of the world worldwide \
     row catch international destinations countries numbers rate alle sonstige übrige der welt";
@@ -246,7 +252,7 @@ const HEADINGS: &[(Option<HeadingKind>, u8, &[&str])] = {
         (is(C::ConnectFee), 1, &["set", "up"]),
         (is(C::ConnectFee), 1, &["per", "call"]),
         (is(C::ConnectFee), 1, &["ppc"]),
-        (None, 1, &["minimum", "charge cost price fee"]),
+        (None, 1, &["minimum minimal", "charge cost price fee"]),
         (is(C::Minimum), 2, &["first initial 1st", "*increment interval* sec* duration"]),
         (is(C::Increment), 3, &["next subsequent", "*increment interval* sec* duration"]),
         (is(C::Rate), 2, &["first initial 1st", "price cost rate"]),
@@ -254,7 +260,9 @@ const HEADINGS: &[(Option<HeadingKind>, u8, &[&str])] = {
         (
             is(C::Minimum),
             2,
-            &["minimum initial init first mcd mindest* mindur* mintime *initblock interval1"],
+            &[
+                "minimum minimal initial init first mcd mindest* mindur* mintime *initblock interval1",
+            ],
         ),
         (is(C::Minimum), 2, &["min 1 1st", "duration dur time sec* interval increment billing"]),
         (
