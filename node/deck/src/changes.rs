@@ -117,7 +117,8 @@ impl RateTable {
                 None if change.is.is_some() => &mut changes.added,
                 None => &mut changes.removed,
             } += 1;
-            let is_free = |rate: DeckRate<'_>| rate.tariff.minute() == Default::default();
+            let is_free =
+                |rate: DeckRate<'_>| rate.tariff.minute().iter().all(|price| price.0 == 0);
             let is_freed =
                 change.was.zip(change.is).is_some_and(|(was, is)| is_free(is) && !is_free(was));
             changes.tenfold += usize::from(factor >= 10 || is_freed);

@@ -20,7 +20,7 @@ use holdline_config::{
     Config, ConfigError, ConfigHistory, ConfigPlan, ConfigSection, DeckConfig, NameKind, NewConfig,
     PlanError, SecretCipher, SharedConfig, TenantTable,
 };
-use holdline_deck::RateTable;
+use holdline_deck::{Jurisdiction, RateTable};
 use holdline_model::access::{AccessRole, ApiToken};
 use holdline_model::audio::Sound;
 use holdline_model::deck::RatesId;
@@ -518,7 +518,7 @@ fn special_jumps(was: &DeckConfig, is: Option<&DeckConfig>, context: &PlanContex
     // An unreadable table must not prevent its replacement.
     let Ok(table) = context.active.rates.marked_up(id, &was.markups) else { return 0 };
     let prices = new.iter().filter_map(|(prefix, price)| {
-        let usual = table.lookup(*prefix, context.utc)?.tariff.rates.into_iter().max()?;
+        let usual = table.lookup(*prefix, context.utc)?.tariff.rate(Jurisdiction::Indeterminate);
         Some((usual.0, price.per_minute?.0))
     });
     prices.filter(|&(was, is)| was > 0 && was.max(is) / 10 >= was.min(is)).count()

@@ -59,20 +59,17 @@ fn the_exports_of_other_switches_are_understood() {
     }
 }
 
+fn assert_doubted(file: &str, cause: &str, option: Value, expected: &str) {
+    let error = settled(file, json!({"currency": "EUR"})).map(drop).expect_err(file);
+    assert!(error.contains(cause), "{file}: {error}");
+    let mut layout = option;
+    layout["currency"] = "EUR".into();
+    assert_eq!(price(&settled(file, layout).expect(file), "+331", 61), expected, "{file}");
+}
+
 #[test]
-fn a_doubt_names_its_cause_and_an_option_settles_it() {
-    let a2billing = "dialprefix,destination,buyrate,buyrateinitblock,buyrateincrement,rateinitial,initblock,billingblock\n\
-        33,France,0.01,1,1,0.03,60,60\n";
-    let selling = json!({"columns": {"rate": "rateinitial", "minimum": "initblock", "increment": "billingblock"}});
+fn an_unclear_unit_note_or_flag_is_doubted() {
     for (file, cause, option, expected) in [
-        (a2billing, "line 2, column \"billingblock\"", selling, "0.0600"),
-        (
-            "Prefix,Rate\n81,8\n33,\"1,250\"\n",
-            "line 3, column \"Rate\": \"1,250\"",
-            json!({"decimal": "point"}),
-            "2500.0000",
-        ),
-        ("Prefix;Rate\n33;1.250\n", "--decimal", json!({"decimal": "point"}), "2.5000"),
         ("Prefix,Rate (p)\n33,2\n", "--scale", json!({"scale": "0.01"}), "0.0400"),
         (
             "Rates are per second\nPrefix,Rate\n33,0.001\n",
@@ -116,6 +113,25 @@ fn a_doubt_names_its_cause_and_an_option_settles_it() {
             json!({"ignore": "Action"}),
             "0.2000",
         ),
+    ] {
+        assert_doubted(file, cause, option, expected);
+    }
+}
+
+#[test]
+fn a_doubt_names_its_cause_and_an_option_settles_it() {
+    let a2billing = "dialprefix,destination,buyrate,buyrateinitblock,buyrateincrement,rateinitial,initblock,billingblock\n\
+        33,France,0.01,1,1,0.03,60,60\n";
+    let selling = json!({"columns": {"rate": "rateinitial", "minimum": "initblock", "increment": "billingblock"}});
+    for (file, cause, option, expected) in [
+        (a2billing, "line 2, column \"billingblock\"", selling, "0.0600"),
+        (
+            "Prefix,Rate\n81,8\n33,\"1,250\"\n",
+            "line 3, column \"Rate\": \"1,250\"",
+            json!({"decimal": "point"}),
+            "2500.0000",
+        ),
+        ("Prefix;Rate\n33;1.250\n", "--decimal", json!({"decimal": "point"}), "2.5000"),
         ("Prefix,CPM\n33,2\n", "--scale", json!({"scale": "0.01"}), "0.0400"),
         (
             "Prefix,Rate,Grace Time\n34,0.1,0\n33,0.1,5\n",
@@ -179,11 +195,7 @@ fn a_doubt_names_its_cause_and_an_option_settles_it() {
             "0.2000",
         ),
     ] {
-        let error = settled(file, json!({"currency": "EUR"})).map(drop).expect_err(file);
-        assert!(error.contains(cause), "{file}: {error}");
-        let mut layout = option;
-        layout["currency"] = "EUR".into();
-        assert_eq!(price(&settled(file, layout).expect(file), "+331", 61), expected, "{file}");
+        assert_doubted(file, cause, option, expected);
     }
     assert!(settled("Prefix,Rate\n33,0.1\n", json!({})).unwrap_err().contains("--currency"));
 }
