@@ -106,7 +106,8 @@ async fn past_calls_are_priced_again_and_each_difference_is_booked_once() {
     assert_rejected(cluster, "cdr export --format statement", "for one tenant");
 
     // A later price displaces that of the calls, which must not fall back to a shorter prefix.
-    let later = cdrs.iter().map(|cdr| cdr.ended_at).max().unwrap().plus_ms(1_000);
+    let ends = cdrs.iter().filter_map(|cdr| holdline_api::time::parse(&cdr.ended_at));
+    let later = holdline_api::time::format(ends.max().unwrap().plus_ms(1_000));
     write(cluster, "later.csv", &format!("prefix,rate,effective date\n*,0.05,\n1,0.09,{later}\n"));
     cli(cluster, "deck apply retail later.csv --merge");
     has(&rerate(""), &["caller,2,0,2,0.2000,0.2000,0.0000,"]);
