@@ -534,6 +534,7 @@ async fn a_slip_in_a_script_destroys_nothing() {
         run_ok(cluster.unconfirmed(&words).current_dir(cluster.dir()));
     }
     let before = cli(cluster, "config show");
+    write(cluster, "users.csv", &format!("8001@users.test,{PASSWORD}2\n"));
     for (line, effect) in [
         ("config apply part.toml", "trunks: \""),
         ("config apply part.toml --confirm 5m", "resets [protection]"),
@@ -543,7 +544,7 @@ async fn a_slip_in_a_script_destroys_nothing() {
         ("cdr retention set 60s --confirm 5m", "from 90d to 1min: about 2 CDRs"),
         ("cdr purge --before 2126-01-01 --force", "deletes 2 CDRs"),
         ("cdr consumer remove billing", "removes consumer"),
-        ("user import users.csv --replace", "1 existing users"),
+        ("user import users.csv --replace", "1 existing user"),
     ] {
         assert_needs_confirmation(cluster, line, effect);
     }

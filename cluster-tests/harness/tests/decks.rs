@@ -104,7 +104,7 @@ async fn calls_go_to_the_cheapest_carrier_and_the_rates_are_never_lost() {
     cli(&cluster, "group add lcr members=a,b policy=least_cost");
     cli(&cluster, "route add 77 group=lcr");
     apply(&cluster, "a", "Code;EUR\n771;0,02\n772;0,01\n7729;blocked\n");
-    apply(&cluster, "b", "prefix,rate\n771,0.015\n7721,0.03\n");
+    apply(&cluster, "b", "prefix,EUR\n771,0.015\n7721,0.03\n");
     let first = call(&cluster, 1, "7711000").await.unwrap();
     assert_eq!((first.trunk_out.as_deref(), first.config_version), (Some("b"), Some(7)));
     assert_eq!(call(&cluster, 2, "7721000").await.unwrap().trunk_out.unwrap().as_str(), "a");
@@ -204,7 +204,12 @@ async fn a_million_prefixes_are_applied_at_200_cps() {
     let began = Instant::now();
     // Upload to a node that owns no calls, because the owner's memory is still growing.
     let url = cluster.admin(3).url().to_owned();
-    cli(&cluster, &format!("deck apply sipp-callee million.csv --trunk sipp-callee --url {url}"));
+    cli(
+        &cluster,
+        &format!(
+            "deck apply sipp-callee million.csv --currency EUR --trunk sipp-callee --url {url}"
+        ),
+    );
     let applied = began.elapsed();
     let after = commits(&cluster).await;
     let usual = p99(&warm, &before);

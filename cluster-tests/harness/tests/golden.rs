@@ -317,7 +317,7 @@ async fn check_archive(archive: &Path) {
     assert!(calls.contains(&contents.active_call), "the active call is lost: {calls}");
 
     stage.cluster.power_off(1).unwrap();
-    fs::rename(dir.join("node-1"), dir.join("lost")).unwrap();
+    fs::rename(dir.join("node-1"), dir.join("node-1.old")).unwrap();
     let path = |name: &str| dir.join(name).display().to_string();
     let newest = path(contents.backups.last().unwrap());
     let key = path("backup.key");
@@ -326,7 +326,7 @@ async fn check_archive(archive: &Path) {
     // The machine that wrote the archive may have had a later date.
     stdout(&holdline(&stage.cluster, &[&restore[..], &["--trust-clock"]].concat()));
     // A backup has the key of a recording, but not its audio.
-    fs::rename(dir.join("lost/recordings"), dir.join("node-1/recordings")).unwrap();
+    fs::rename(dir.join("node-1.old/recordings"), dir.join("node-1/recordings")).unwrap();
     start(&mut stage.cluster).await;
     let backups = contents.backups.join(" ");
     cli(&stage.cluster, &format!("snapshot load-cdrs {backups} --key-file backup.key"));

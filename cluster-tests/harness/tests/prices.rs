@@ -59,12 +59,9 @@ async fn past_calls_are_priced_again_and_each_difference_is_booked_once() {
     write(
         cluster,
         "other.toml",
-        &cli(cluster, "config show").replace(
-            "[[deck]]\nname = \"callee\"",
-            "[[deck]]\nname = \"callee\"\nexchange_rate = \"2\"",
-        ),
+        &cli(cluster, "config show").replace("sell_deck = \"retail\"", "sell_deck = \"callee\""),
     );
-    has(&rerate("--with-config other.toml"), &["0.0800,0.1600,EUR"]);
+    has(&rerate("--with-config other.toml"), &["caller,2,2,0,0.2000,0.0800,-0.1200"]);
     has(&rerate("--deck callee"), &["caller,2,2,0,0.2000,0.0800,-0.1200"]);
     assert_rejected(cluster, "cdr rerate --deck wholesale", "does not exist");
 
