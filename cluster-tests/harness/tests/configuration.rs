@@ -544,7 +544,7 @@ async fn a_slip_in_a_script_destroys_nothing() {
         ("cdr retention set 60s --confirm 5m", "from 90d to 1min: about 2 CDRs"),
         ("cdr purge --before 2126-01-01 --force", "deletes 2 CDRs"),
         ("cdr consumer remove billing", "removes consumer"),
-        ("user import users.csv --replace", "1 existing user"),
+        ("user import users.csv --replace", "replaces the passwords of 1 existing user"),
     ] {
         assert_needs_confirmation(cluster, line, effect);
     }

@@ -109,11 +109,14 @@ async fn past_calls_are_priced_again_and_each_difference_is_booked_once() {
     cli(cluster, "deck apply retail later.csv --merge");
     has(&rerate(""), &["caller,2,0,2,0.2000,0.2000,0.0000,"]);
 
-    // The leader has had time to collect the old versions, and a node that starts needs the first.
-    tokio::time::sleep(std::time::Duration::from_secs(10)).await;
+    // The leader collects the old versions, but a node that starts needs the first.
+    let has_dropped = async || {
+        let history = cli(cluster, "deck history retail -o json");
+        history.replace(' ', "").contains("\"stored\":false")
+    };
+    crate::until("an old version is dropped", has_dropped).await;
     stage.cluster.kill(1).unwrap();
-    stage.cluster.restart(1).unwrap();
-    stage.cluster.settle().await.unwrap();
+    stage.cluster.start_all().await.unwrap();
     has(&cli(&stage.cluster, "deck lookup +49100001 --deck retail"), &["4910000", "0.1000 EUR"]);
     stage.cluster.pass().unwrap();
 }

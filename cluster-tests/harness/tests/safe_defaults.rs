@@ -513,7 +513,7 @@ async fn the_cdr_of_a_call_without_a_quorum_is_committed_once_wherever_its_node_
             stage.cluster.restart(2).unwrap();
             tokio::time::sleep(Duration::from_millis(delay_ms)).await;
         }
-        stage.cluster.running().into_iter().for_each(|id| _ = stage.cluster.kill(id).unwrap());
+        stage.cluster.running().for_each(|id| _ = stage.cluster.kill(id).unwrap());
         stage.cluster.start_all().await.unwrap();
     }
     assert_eq!(stage.cdrs_of(&numbers).await.unwrap().len(), 3);
