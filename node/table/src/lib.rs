@@ -18,7 +18,9 @@ mod workbook;
 pub use error::TableError;
 pub use sheet::{Sheet, SheetReader, SheetRow};
 pub use table::{Records, Schema, Table, key_of};
-pub use value::{InvalidDecimal, boolean, decimal, is_scientific, is_total, may_be_grouped};
+pub use value::{
+    InvalidDecimal, boolean, decimal, is_among, is_scientific, is_total, may_be_grouped,
+};
 pub use workbook::{Workbook, is_workbook};
 
 /// The maximum number of columns that are not empty.

@@ -6,7 +6,8 @@
 use std::cmp::Reverse;
 
 use crate::{
-    Sheet, SheetReader, SheetRow, TableError, Workbook, boolean, is_total, is_workbook, shortened,
+    Sheet, SheetReader, SheetRow, TableError, Workbook, boolean, is_among, is_total, is_workbook,
+    shortened,
 };
 
 /// The most rows above a header.
@@ -270,10 +271,6 @@ fn is_comment(row: &SheetRow) -> bool {
     // `#REF!` and `#N/A` are the errors of formulas.
     let first = row.cell(0);
     first.starts_with('#') && !first.ends_with(['!', '?']) && first != "#N/A"
-}
-
-fn is_among(word: &str, words: &str) -> bool {
-    words.split(' ').any(|known| known == word)
 }
 
 const INACTIVE: &str = "disabled inactive blocked barred suspended locked deleted cancelled canceled \

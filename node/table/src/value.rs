@@ -18,12 +18,17 @@ const NO: &str = "false f no n 0 off falsch nein faux non falso não onwaar nee 
 const TOTAL: &str =
     "total totals totale totaal subtotal sum summe gesamt gesamtsumme grand average итого";
 
+/// Returns whether a word is one of the space-separated `words`.
+#[must_use]
+pub fn is_among(word: &str, words: &str) -> bool {
+    words.split(' ').any(|known| known == word)
+}
+
 /// Parses a truth value such as `TRUE`, `no` or `1`.
 #[must_use]
 pub fn boolean(cell: &str) -> Option<bool> {
     let cell = cell.to_lowercase();
-    let is_in = |words: &str| words.split(' ').any(|word| word == cell);
-    is_in(YES).then_some(true).or(is_in(NO).then_some(false))
+    is_among(&cell, YES).then_some(true).or(is_among(&cell, NO).then_some(false))
 }
 
 /// Returns whether a cell is the label of a total, such as `Total:`, or counts rows, as `(3 rows)` does.
@@ -35,7 +40,7 @@ pub fn is_total(cell: &str) -> bool {
     let is_count = first.parse::<u32>().is_ok()
         && cell.contains(' ')
         && matches!(words.next(), Some("row" | "rows" | "record" | "records" | "entries"));
-    is_count || TOTAL.split(' ').any(|word| word == first)
+    is_count || is_among(first, TOTAL)
 }
 
 /// Returns whether a number such as `1.250` or `1,250` may have a separator for thousands.

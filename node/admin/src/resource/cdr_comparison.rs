@@ -13,7 +13,9 @@ use holdline_model::tenant::DEFAULT_TENANT;
 use holdline_model::{Currency, Millis, Money, Name};
 use holdline_replica::Replica;
 use holdline_switch::active_config::ActiveConfig;
-use holdline_table::{PREVIEW_ROWS, Schema, SheetRow, Table, TableError, is_scientific, shortened};
+use holdline_table::{
+    PREVIEW_ROWS, Schema, SheetRow, Table, TableError, is_among, is_scientific, shortened,
+};
 
 use super::route::{RouteTests, uri};
 use crate::params;
@@ -144,11 +146,7 @@ fn read(
 ) -> Result<CdrFile, String> {
     let failed = |error: TableError| error.to_string();
     let is_heading = |key: &str| {
-        OTHERS
-            .iter()
-            .map(|(_, all)| *all)
-            .chain([CALLEE])
-            .any(|all| all.split(' ').any(|one| one == key))
+        OTHERS.iter().map(|(_, all)| *all).chain([CALLEE]).any(|all| is_among(key, all))
     };
     let schema =
         Schema { key: CALLEE, is_heading: &is_heading, is_record: &|_| false, max_rows: MAX_ROWS };
@@ -223,7 +221,7 @@ fn read(
 /// Finds a price under a heading such as `Charged amount` or `Price (EUR)`.
 fn qualified_price(table: &Table<'_>) -> Result<(Option<usize>, Option<Currency>), String> {
     for (index, key) in table.keys().iter().enumerate() {
-        let is_price = |word: &&str| PRICE.split(' ').any(|known| known == *word);
+        let is_price = |word: &&str| is_among(word, PRICE);
         let words = || key.split('_').filter(|word| !["total", "call", "in"].contains(word));
         let units: Vec<&str> = words().filter(|word| !is_price(word)).collect();
         match units.as_slice() {
@@ -374,9 +372,10 @@ impl ForeignCall {
             row.repriced = 1;
             let why = rate.map_or("it has no rate".to_owned(), |rate| {
                 let terms = rate.terms;
-                let fee = (terms.connect_fee.0 > 0)
-                    .then(|| format!(", plus {} per call", terms.connect_fee))
-                    .unwrap_or_default();
+                let fee = match terms.connect_fee.0 {
+                    0 => String::new(),
+                    _ => format!(", plus {} per call", terms.connect_fee),
+                };
                 format!(
                     "deck {} has +{} at {}, billed {}/{}{fee}",
                     rate.deck, rate.prefix, terms.per_minute, terms.minimum_s, terms.increment_s

@@ -163,7 +163,7 @@ impl DeckApi<Context> for RateDecks {
                 );
                 return Err(BadRequest::problem(detail, "set the price in the base"));
             }
-            let own = config.markups.last().map_or(&[][..], |markup| &markup.prices);
+            let own = config.special_prices();
             let others = own.iter().copied().filter(|(other, _)| *other != prefix);
             let keys = BTreeMap::from([(
                 "prices".to_owned(),
@@ -212,7 +212,7 @@ impl DeckApi<Context> for RateDecks {
         let limit = params::limit(query.limit)?;
         let page = move |_: &StateReader| {
             let table = table.flattened();
-            let own = config.markups.last().map_or(&[][..], |markup| &markup.prices);
+            let own = config.special_prices();
             let is_special = |prefix| own.iter().any(|(other, _)| *other == prefix);
             let mut found = table.search(query.search.as_deref().unwrap_or_default(), first);
             let items = found
@@ -246,12 +246,8 @@ impl DeckApi<Context> for RateDecks {
         let keys = keys
             .into_iter()
             .filter_map(|(key, value)| Some((key.to_owned(), Some(toml::Value::String(value?)))));
-        let own = known
-            .and_then(|mut deck| deck.markups.pop())
-            .map(|markup| markup.prices)
-            .unwrap_or_default();
-        let prices =
-            special_prices(own.into_iter()).map(|prices| ("prices".to_owned(), Some(prices)));
+        let own = known.iter().flat_map(|deck| deck.special_prices()).copied();
+        let prices = special_prices(own).map(|prices| ("prices".to_owned(), Some(prices)));
         let change = ResourceChange::Put(keys.chain(prices).collect());
         ChangeRequest::new(&self.configuration, context, query).make(edit(name, change)).await
     }
@@ -443,6 +439,7 @@ fn special_prices(prices: impl Iterator<Item = (DialPrefix, SpecialPrice)>) -> O
 
 fn view(ActiveDeck { config, table }: ActiveDeck) -> DeckView {
     DeckView {
+        special_prices: config.special_prices().len(),
         name: config.name,
         trunks: config.trunks,
         inbound_trunks: config.inbound_trunks,
@@ -454,7 +451,6 @@ fn view(ActiveDeck { config, table }: ActiveDeck) -> DeckView {
         base: config.base,
         markup_percent: config.markups.last().map(|markup| markup.percent),
         markup_per_minute: config.markups.last().map(|markup| markup.per_minute),
-        special_prices: config.markups.last().map_or(0, |markup| markup.prices.len()),
         layout: config.layout,
     }
 }

@@ -9,7 +9,7 @@ use holdline_api::MIN_PASSWORD;
 use holdline_model::limits::MAX_USERS;
 use holdline_model::{Aor, Ha1, Name};
 use holdline_sip::digest::{ha1, qualified_logins};
-use holdline_table::{Schema, SheetRow, Table, is_scientific, shortened};
+use holdline_table::{Schema, SheetRow, Table, is_among, is_scientific, shortened};
 
 /// The users of a file, in its order.
 pub(super) struct UserFile {
@@ -67,8 +67,7 @@ const OTHERS: [&str; 7] = [
 /// # Errors
 /// The first fault of the file, with its line.
 pub(super) fn read(file: &[u8], unknown: [u8; 32]) -> Result<UserFile, String> {
-    let is_heading =
-        |key: &str| OTHERS.iter().chain([&USER]).any(|all| all.split(' ').any(|one| one == key));
+    let is_heading = |key: &str| OTHERS.iter().chain([&USER]).any(|all| is_among(key, all));
     let is_record = |cell: &str| cell.contains('@') && !cell.contains(' ');
     let schema = Schema {
         key: USER,

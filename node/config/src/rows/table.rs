@@ -2,8 +2,8 @@
 
 use holdline_model::tenant::MAX_TENANTS;
 use holdline_table::{
-    PREVIEW_ROWS, Schema, SheetRow, Table, TableError, boolean, decimal, is_scientific, key_of,
-    shortened,
+    PREVIEW_ROWS, Schema, SheetRow, Table, TableError, boolean, decimal, is_among, is_scientific,
+    key_of, shortened,
 };
 use toml::Value;
 
@@ -171,9 +171,7 @@ fn headings() -> Vec<String> {
 fn check_unknown(heading: &str, known: &[String]) -> Result<(), InvalidValue> {
     let key = key_of(heading);
     let is_section = |word: &str| SECTIONS.iter().skip(1).any(|section| section.header() == word);
-    let is_sensitive = key
-        .split('_')
-        .any(|word| is_section(word) || SENSITIVE.split(' ').any(|known| known == word));
+    let is_sensitive = key.split('_').any(|word| is_section(word) || is_among(word, SENSITIVE));
     let near = nearest(&key, known.iter().map(String::as_str));
     let fix = match near {
         _ if key == "balance" => {

@@ -295,6 +295,12 @@ impl DeckConfig {
         !self.trunks.is_empty() || !self.inbound_trunks.is_empty()
     }
 
+    /// Returns the deck's own special prices, without those of its bases.
+    #[must_use]
+    pub fn special_prices(&self) -> &[(DialPrefix, SpecialPrice)] {
+        self.markups.last().map_or(&[], |markup| &markup.prices)
+    }
+
     fn conflict(&self, other: &Self, groups: &[TrunkGroup]) -> Option<InvalidValue> {
         if let Some(trunk) =
             self.inbound_trunks.iter().find(|trunk| other.inbound_trunks.contains(trunk))

@@ -511,9 +511,7 @@ fn removed_prefixes(
 
 /// Counts the new special prices that are ten times the price that they replace, or a tenth of it.
 fn special_jumps(was: &DeckConfig, is: Option<&DeckConfig>, context: &PlanContext) -> usize {
-    let [old, new] = [Some(was), is].map(|deck| {
-        deck.and_then(|deck| deck.markups.last()).map_or(&[][..], |markup| &markup.prices)
-    });
+    let (old, new) = (was.special_prices(), is.map_or_default(DeckConfig::special_prices));
     let Some(id) = was.rates.filter(|_| old != new) else { return 0 };
     // An unreadable table must not prevent its replacement.
     let Ok(table) = context.active.rates.marked_up(id, &was.markups) else { return 0 };

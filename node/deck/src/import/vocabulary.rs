@@ -1,5 +1,7 @@
 //! The words that carriers use for columns, prefix statuses and currencies, in several languages.
 
+use holdline_table::is_among;
+
 use crate::{Column, Currency, RateStatus};
 
 /// A text split into lower-case words. Camel case is split too, so `RatePerMin` has three words.
@@ -163,10 +165,6 @@ impl CellWords {
 pub(super) fn currency(text: &str) -> Option<Currency> {
     let signed = || SIGNS.iter().find(|(sign, _)| text.contains(*sign))?.1.parse().ok();
     CellWords::of(text).currency().or_else(signed)
-}
-
-fn is_among(word: &str, words: &str) -> bool {
-    words.split(' ').any(|known| known == word)
 }
 
 pub(super) const CENTS: &str = "cent cents ct cts eurocent eurocents pence öre øre grosz groszy rappen rp centime centimes \

@@ -1,7 +1,7 @@
 //! Reads a file of numbers.
 
 use holdline_model::number::{MAX_ENTRIES, NumberRange, NumberTarget};
-use holdline_table::{PREVIEW_ROWS, Schema, Table, TableError, is_scientific};
+use holdline_table::{PREVIEW_ROWS, Schema, Table, TableError, is_among, is_scientific};
 
 use super::{NumberCause, NumberError, Row, invalid, shortened};
 
@@ -28,9 +28,8 @@ impl NumberFile {
     /// The first error that is found.
     pub fn read(file: &[u8], country: &str) -> Result<Self, NumberError> {
         let whole = |cause: TableError| NumberError { line: None, cause: cause.into() };
-        let is_heading = |key: &str| {
-            [NUMBER, END, TENANT, TARGET].iter().any(|all| all.split(' ').any(|one| one == key))
-        };
+        let is_heading =
+            |key: &str| [NUMBER, END, TENANT, TARGET].iter().any(|all| is_among(key, all));
         let is_record = |cell: &str| {
             let is_numeric = |c: char| c.is_ascii_digit() || "+.Xx -()/".contains(c);
             cell.chars().all(is_numeric)
