@@ -20,7 +20,7 @@ use holdline_switch::active_config::ActiveConfig;
 use holdline_switch::rate_cache::rated_routing;
 use tokio::sync::watch;
 
-use crate::staging::{commit_idempotent, stage_chunk};
+use crate::staging::{Stager, commit_idempotent};
 
 /// The active rate decks.
 #[derive(Clone, Debug)]
@@ -174,13 +174,12 @@ impl Decks {
         let chunks = u16::try_from(parts.len()).unwrap_or(u16::MAX);
         let stored = self.replica.read(move |state| state.keyed::<StoredRates>(&id.0)).await?;
         let staged = stored.map_or(0, |stored| usize::from(stored.staged));
+        let mut stager = Stager::new(&self.replica);
         for (index, part) in (0..chunks).zip(parts).skip(staged) {
-            self.replica.progress.set("replicating", index.into(), chunks.into());
             let chunk = RatesChunk(rates.bytes.slice_ref(part));
             let at = self.replica.clock.now();
             let stage = DeckCommand::Stage { id, deck: deck.clone(), chunks, index, chunk, at };
-            let pause = stage_chunk(&self.replica, &Command::Deck(Box::new(stage))).await?;
-            tokio::time::sleep(pause).await;
+            stager.commit(index.into(), chunks.into(), &Command::Deck(Box::new(stage))).await?;
         }
         self.replica.progress.set("activating", 0, 0);
         self.pin([id], self.newest_version() + 1).await?;

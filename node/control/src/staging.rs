@@ -32,15 +32,53 @@ impl Drop for DiscardOnDrop {
     }
 }
 
-/// Commits one chunk of a large change, and returns how long to pause before the next one.
-///
-/// It does not wait for this node to apply the chunk. A follower outside the quorum receives entries
-/// late on purpose, so that wait says nothing about the cluster's load.
-pub async fn stage_chunk(replica: &Replica, command: &Command) -> Result<Duration, ReplicaError> {
-    let began = replica.clock.monotonic();
-    commit_with_retry(replica, command).await?;
-    let took = replica.clock.monotonic().saturating_duration_since(began);
-    Ok((took * PAUSE_PER_COMMIT).clamp(MIN_PAUSE, MAX_PAUSE))
+/// Commits the chunks of one large change. It pauses between them while others use the log.
+#[derive(Debug)]
+pub struct Stager<'a> {
+    replica: &'a Replica,
+    pace: Pace,
+}
+
+impl<'a> Stager<'a> {
+    #[must_use]
+    pub fn new(replica: &'a Replica) -> Self {
+        Self { replica, pace: Pace::default() }
+    }
+
+    /// Commits chunk `index` of `count`, and reports the progress.
+    ///
+    /// It does not wait for this node to apply the chunk. A follower outside the quorum receives entries
+    /// late on purpose, so that wait says nothing about the cluster's load.
+    pub async fn commit(
+        &mut self,
+        index: usize,
+        count: usize,
+        command: &Command,
+    ) -> Result<(), ReplicaError> {
+        self.replica.progress.set("replicating", index, count);
+        if let Some(pause) = self.pace.pause {
+            tokio::time::sleep(pause).await;
+        }
+        let began = self.replica.clock.monotonic();
+        let entry = commit_with_retry(self.replica, command).await?;
+        self.pace.record(entry, self.replica.clock.monotonic().saturating_duration_since(began));
+        Ok(())
+    }
+}
+
+#[derive(Debug, Default)]
+struct Pace {
+    /// The log index of the previous chunk.
+    previous: Option<u64>,
+    /// The pause before the next chunk.
+    pause: Option<Duration>,
+}
+
+impl Pace {
+    fn record(&mut self, entry: u64, took: Duration) {
+        let is_alone = self.previous.replace(entry).is_some_and(|previous| entry == previous + 1);
+        self.pause = (!is_alone).then(|| (took * PAUSE_PER_COMMIT).clamp(MIN_PAUSE, MAX_PAUSE));
+    }
 }
 
 /// Commits an idempotent command, and waits up to a second for this node to apply it.
@@ -58,7 +96,22 @@ async fn commit_with_retry(replica: &Replica, command: &Command) -> Result<u64, 
     }
 }
 
-/// The pause after each chunk, as a multiple of the time that its commit took.
+/// The pause after a chunk, as a multiple of the time that its commit took.
 const PAUSE_PER_COMMIT: u32 = 3;
 const MIN_PAUSE: Duration = Duration::from_millis(10);
 const MAX_PAUSE: Duration = Duration::from_millis(200);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_change_pauses_only_while_others_use_the_log() {
+        let mut pace = Pace::default();
+        let pauses = [(7, 1), (8, 1), (10, 5), (11, 5), (20, 900)].map(|(entry, ms)| {
+            pace.record(entry, Duration::from_millis(ms));
+            pace.pause.map(|pause| pause.as_millis())
+        });
+        assert_eq!(pauses, [Some(10), None, Some(15), None, Some(200)]);
+    }
+}

@@ -1,12 +1,10 @@
 //! Commits an import of users: stages its chunks, and then moves them into the table.
 
-use std::time::Duration;
-
 use holdline_model::Command;
 use holdline_model::user_import::{UserChunk, UserImportCommand};
 use holdline_replica::{Replica, ReplicaError};
 
-use crate::staging::{DiscardOnDrop, commit_idempotent, stage_chunk};
+use crate::staging::{DiscardOnDrop, Stager, commit_idempotent};
 
 /// Commits all chunks or none. `change` must be unique, and the cluster must have format 2.
 ///
@@ -21,13 +19,11 @@ pub async fn commit(
     let _discard = DiscardOnDrop::new(replica, command(UserImportCommand::Discard { change }));
     let count = parts.len();
     let chunks = u32::try_from(count).unwrap_or(u32::MAX);
-    let mut pause = Duration::ZERO;
+    let mut stager = Stager::new(replica);
     for (index, chunk) in (0..).zip(parts) {
-        replica.progress.set("replicating", index as usize, count);
-        tokio::time::sleep(pause).await;
         let stage =
             UserImportCommand::Stage { change, index, chunks, chunk, at: replica.clock.now() };
-        pause = stage_chunk(replica, &command(stage)).await?;
+        stager.commit(index as usize, count, &command(stage)).await?;
     }
     for index in 0..chunks {
         replica.progress.set("activating", index as usize, count);

@@ -574,6 +574,18 @@ async fn a_search_lists_each_call_once_across_pages_and_in_a_safe_csv_file() {
 }
 
 #[tokio::test]
+async fn the_columns_of_a_month_depend_on_the_reader_and_not_on_the_calls() {
+    let cluster = TestCluster::of(1);
+    let console = console(&cluster);
+    let request = "POST /console/billing.csv?by=tenant&month=2020-01";
+    let all = text(send(&console, TOKEN, request).await).await;
+    assert_eq!(all, "tenant,answered,minutes,billed_seconds,price,cost,margin,currency\n");
+    let tenant = cluster.grant("acme", Operator, Some("acme"));
+    let own = text(send(&console, &tenant, request).await).await;
+    assert_eq!(own, "tenant,answered,minutes,billed_seconds,price,currency\n");
+}
+
+#[tokio::test]
 async fn sessions_are_bounded_and_signing_out_revokes_no_other_token() {
     let cluster = TestCluster::of(1);
     let sessions = Sessions::new(&cluster.control);

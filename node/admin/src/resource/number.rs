@@ -17,7 +17,7 @@ use holdline_api::{
     NumbersChangedView, PageView, Problem, Raw, Reply,
 };
 use holdline_config::ConfigSection;
-use holdline_control::staging::{DiscardOnDrop, commit_idempotent, stage_chunk};
+use holdline_control::staging::{DiscardOnDrop, Stager, commit_idempotent};
 use holdline_control::{ClusterApiError, Control, Tenants};
 use holdline_model::hash::mix;
 use holdline_model::number::{
@@ -362,14 +362,14 @@ impl NumberUpdate<'_> {
         let replica = &self.numbers.replica;
         let discard = Command::Numbers(Box::new(NumberCommand::Discard { change: self.id }));
         self.discard.get_or_insert_with(|| DiscardOnDrop::new(replica, discard));
-        let mut pause = Duration::ZERO;
+        let mut stager = Stager::new(replica);
         for (index, page) in (0..).zip(&all.pages).skip(self.staged.pages.len()) {
-            replica.progress.set("replicating", index as usize, all.pages.len());
-            tokio::time::sleep(pause).await;
             let id = PageId { change: self.id, index };
             let at = replica.clock.now();
             let stage = NumberCommand::Stage { id, page: NumberPage::clone(page), at };
-            pause = stage_chunk(replica, &Command::Numbers(Box::new(stage))).await?;
+            stager
+                .commit(index as usize, all.pages.len(), &Command::Numbers(Box::new(stage)))
+                .await?;
         }
         self.staged = all;
         Ok(())

@@ -3,7 +3,6 @@
 //! A file is decoded before it is stored, by the same helper process that decodes it for calls.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use axum::body::{Body, to_bytes};
 use axum::http::header;
@@ -12,7 +11,7 @@ use holdline_api::{
     MAX_PROMPT_BYTES, PageView, Problem, PromptApi, PromptListQuery, PromptQuery,
     PromptRemovalQuery, PromptUploadQuery, PromptView, Raw, Reply, time,
 };
-use holdline_control::staging::{commit_idempotent, stage_chunk};
+use holdline_control::staging::{Stager, commit_idempotent};
 use holdline_control::{ClusterApiError, Control};
 use holdline_model::limits::{MAX_NAME_BYTES, STAGED_BYTES};
 use holdline_model::prompt::{MAX_FORMAT_1_PROMPT_BYTES, PromptChunk, PromptCommand, PromptRecord};
@@ -103,12 +102,12 @@ impl PromptApi<Context> for Prompts {
         if query.dry_run {
             return Ok(self.view(prompt));
         }
-        let mut pause = Duration::ZERO;
-        for (index, chunk) in (0..).zip(file.chunks(STAGED_BYTES)) {
-            tokio::time::sleep(pause).await;
+        let mut stager = Stager::new(&self.replica);
+        let count = file.len().div_ceil(STAGED_BYTES);
+        for (index, chunk) in (0_u16..).zip(file.chunks(STAGED_BYTES)) {
             let chunk = PromptChunk(file.slice_ref(chunk));
             let stage = PromptCommand::Stage { prompt: prompt.clone(), index, chunk };
-            pause = stage_chunk(&self.replica, &Command::Prompt(Box::new(stage))).await?;
+            stager.commit(usize::from(index), count, &Command::Prompt(Box::new(stage))).await?;
         }
         let view = self.view(prompt);
         let PromptView { name, tenant, bytes, sha256, .. } = &view;

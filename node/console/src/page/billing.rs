@@ -26,6 +26,9 @@ const MAX_ROWS: usize = 200;
 const AMOUNTS: [&str; 7] =
     ["Answered", "Minutes", "Billed seconds", "Price", "Cost", "Margin", "Currency"];
 
+/// The columns that a tenant may not see.
+const COSTS: [&str; 2] = ["Cost", "Margin"];
+
 /// Selects a download.
 #[derive(Default, Deserialize)]
 #[serde(default)]
@@ -105,7 +108,7 @@ impl Report {
 
     fn grid(&self, rows: &[SummaryRowView]) -> Grid {
         let name = if self.by == "carrier" { "Trunk" } else { "Tenant" };
-        Grid::wide(rows).only(&[&[name][..], &AMOUNTS].concat()).without_empty(&["Cost", "Margin"])
+        Grid::wide(rows).only(&[&[name][..], &AMOUNTS].concat())
     }
 
     fn card(&self, user: &ConsoleUser, title: &str, summary: &SummaryView) -> Html {
@@ -113,7 +116,8 @@ impl Report {
         let mut rows = summary.rows.clone();
         rows.sort_by_key(|row| std::cmp::Reverse((row.price, row.cost)));
         let more = rows.drain(MAX_ROWS.min(rows.len())..).count();
-        let mut list = List::with_columns(&rows, self.grid(&rows), user.now());
+        let mut list =
+            List::with_columns(&rows, self.grid(&rows).without_empty(&COSTS), user.now());
         if by == "tenant" && user.identity.may(&api::export_cdrs::ENDPOINT) {
             list = list.actions(|row| {
                 let name = row.tenant.as_deref().unwrap_or_default();
@@ -146,7 +150,10 @@ pub(crate) async fn totals_csv(
     } else {
         axum::http::StatusCode::OK
     };
-    Ok((status, report.grid(&summary.rows).csv()))
+    // An operator's file has the same columns every month.
+    let grid = report.grid(&summary.rows);
+    let grid = if user.identity.tenant.is_some() { grid.without_empty(&COSTS) } else { grid };
+    Ok((status, grid.csv()))
 }
 
 pub(crate) async fn statement_csv(

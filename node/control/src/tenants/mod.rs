@@ -27,7 +27,7 @@ use crate::error::ClusterApiError;
 use crate::peers::Peers;
 use crate::plan::{ConfigOutcome, PlanContext};
 use crate::queries::AwaitTenants;
-use crate::staging::{DiscardOnDrop, stage_chunk};
+use crate::staging::{DiscardOnDrop, Stager};
 
 /// What a change does to the rows.
 #[derive(Clone, Debug)]
@@ -213,10 +213,10 @@ impl Tenants {
         let change = getrandom::u64().map_err(|_| ReplicaError::Overloaded)?;
         let discard = DiscardOnDrop::new(&self.replica, command(TenantCommand::Discard { change }));
         let count = u32::try_from(chunks.len()).unwrap_or(u32::MAX);
+        let mut stager = Stager::new(&self.replica);
         for (edits, index) in chunks.into_iter().zip(0..) {
-            self.replica.progress.set("replicating", index as usize, count as usize);
             let stage = TenantCommand::Stage { change, index, edits, at: self.replica.clock.now() };
-            sleep(stage_chunk(&self.replica, &command(stage)).await?).await;
+            stager.commit(index as usize, count as usize, &command(stage)).await?;
         }
         Ok((Delivery::Staged { change, chunks: count }, Some(discard)))
     }
