@@ -78,23 +78,39 @@ impl Gaps {
     pub(crate) fn earliest(&self, hangup: Hangup<'_>, timers: TimerConfig) -> Option<Millis> {
         let timeout_ms = timers.transaction_timeout_ms();
         let mut earliest = hangup.arrived;
-        // The copy that a gap has swallowed may itself have been that of a BYE in an earlier gap.
-        for gap in self.periods(hangup, timeout_ms).into_iter().rev() {
+        let doubled_ms = |gap: &Range<Millis>| {
             let lasted_ms = gap.end.since(gap.start.max(hangup.answered_at));
-            let doubled_ms = lasted_ms.saturating_add(timers.t1_ms().into());
-            let window_ms = match hangup.notice {
-                Notice::Datagram => doubled_ms.min(timers.t2_ms().into()),
-                Notice::Stream => doubled_ms.min(timeout_ms),
+            lasted_ms.saturating_add(timers.t1_ms().into())
+        };
+        // The longest time from the end of a gap to the next copy of a BYE that fell into it.
+        let copy_within_ms = |gap: &Range<Millis>| match hangup.notice {
+            Notice::Datagram => Some(doubled_ms(gap).min(timers.t2_ms().into())),
+            Notice::Stream => Some(doubled_ms(gap).min(timeout_ms)),
+            Notice::NoDialog => None,
+        };
+        let mut gaps = self.periods(hangup, timeout_ms);
+        gaps.retain(|gap| gap.end > hangup.answered_at);
+        // A gap in the window of an earlier one may swallow a late copy, however short it is. The next
+        // copy then comes as late as after one gap that spans both.
+        gaps.dedup_by(|next, kept| {
+            let may_swallow =
+                copy_within_ms(kept).is_some_and(|ms| next.start.since(kept.end) <= ms + SLACK_MS);
+            if may_swallow {
+                kept.end = next.end;
+            }
+            may_swallow
+        });
+        for gap in gaps.into_iter().rev() {
+            let window_ms = match copy_within_ms(&gap) {
+                Some(window_ms) => window_ms,
                 // We learn of it only when we ask. A party that was active well after the gap has
                 // lost its dialog in some other way.
-                Notice::NoDialog if hangup.alive_at.since(gap.end) > doubled_ms => break,
+                None if hangup.alive_at.since(gap.end) > doubled_ms(&gap) => break,
                 // A later gap explains it, and the party has outlived this one.
-                Notice::NoDialog if earliest < hangup.arrived && hangup.alive_at >= gap.end => {
-                    break;
-                }
-                Notice::NoDialog => timeout_ms,
+                None if earliest < hangup.arrived && hangup.alive_at >= gap.end => break,
+                None => timeout_ms,
             };
-            if gap.end > hangup.answered_at && earliest.since(gap.end) <= window_ms + SLACK_MS {
+            if earliest.since(gap.end) <= window_ms + SLACK_MS {
                 earliest = earliest.min(gap.start);
             }
         }

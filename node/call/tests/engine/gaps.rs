@@ -71,6 +71,15 @@ fn the_retransmissions_of_a_bye_may_all_fall_into_gaps() {
 }
 
 #[test]
+fn a_short_gap_may_swallow_a_late_copy_whose_successor_comes_much_later() {
+    let restart_and_failback = [(0, 3_000), (3_450, 3_650)];
+    for (after_ms, expected) in [(3_850, (0, true)), (4_500, (8_150, false))] {
+        let (mut world, ok) = after_gaps(&restart_and_failback);
+        assert_eq!(hang_up(&mut world, &ok, after_ms), expected);
+    }
+}
+
+#[test]
 fn a_later_sign_of_life_of_the_same_party_is_billed() {
     let (mut world, ok) = after_gaps(&[(0, 5_000)]);
     world.pass(1_000);
