@@ -3,13 +3,16 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::time::Instant;
+
+/// How long SIPp may take to bind its socket.
+const START_LIMIT: Duration = Duration::from_secs(20);
 
 const PROGRAM: &str = "sipp";
 /// Polling interval while waiting for SIPp to exit.
@@ -131,7 +134,7 @@ impl SippPlan {
         }
     }
 
-    /// Starts SIPp with its files in the subdirectory `name` of `dir`.
+    /// Starts SIPp with its files in the subdirectory `name` of `dir`. A callee is listening on return.
     pub fn start(&self, dir: &Path, name: &str) -> Result<Sipp, SippError> {
         let dir = dir.join(name);
         fs::create_dir_all(&dir).map_err(SippError::Process)?;
@@ -187,11 +190,36 @@ impl SippPlan {
             io::ErrorKind::NotFound => SippError::Missing,
             _ => SippError::Process(error),
         })?;
-        Ok(Sipp { child, started: Instant::now(), dir })
+        let mut sipp = Sipp { child, started: Instant::now(), dir };
+        if self.calls.is_none() {
+            sipp.wait_bound(self.local)?;
+        }
+        Ok(sipp)
     }
 }
 
 impl Sipp {
+    /// Waits until SIPp has bound `local`, or has exited. An earlier call would be refused by ICMP.
+    fn wait_bound(&mut self, local: SocketAddr) -> Result<(), SippError> {
+        let (table, octets) = match local.ip() {
+            IpAddr::V4(ip) => ("udp", ip.octets().to_vec()),
+            IpAddr::V6(ip) => ("udp6", ip.octets().to_vec()),
+        };
+        let words = octets.as_chunks().0.iter().map(|word| u32::from_ne_bytes(*word));
+        let ip = words.map(|word| format!("{word:08X}")).collect::<Vec<_>>().concat();
+        let entry = format!(": {ip}:{:04X} ", local.port());
+        let table = format!("/proc/{}/net/{table}", self.pid());
+        while self.child.try_wait().map_err(SippError::Process)?.is_none()
+            && !fs::read_to_string(&table).is_ok_and(|sockets| sockets.contains(&entry))
+        {
+            if self.started.into_std().elapsed() > START_LIMIT {
+                return Err(SippError::Process(io::Error::other(format!("{local} is not bound"))));
+            }
+            std::thread::sleep(Duration::from_millis(5));
+        }
+        Ok(())
+    }
+
     #[must_use]
     pub fn pid(&self) -> u32 {
         self.child.id()
