@@ -215,6 +215,7 @@ impl Sipp {
             if self.started.into_std().elapsed() > START_LIMIT {
                 return Err(SippError::Process(io::Error::other(format!("{local} is not bound"))));
             }
+            #[allow(clippy::disallowed_methods, reason = "no call runs yet, and it is bounded")]
             std::thread::sleep(Duration::from_millis(5));
         }
         Ok(())
