@@ -44,7 +44,7 @@ def trunk(user, transport, password):
 
 def calls(t, pbx, pstn, carrier, digit):
     """Places a call in each direction for each account, and checks the CDRs."""
-    for index, user in enumerate(ACCOUNTS):
+    for index, user in enumerate(ACCOUNTS, 1):
         number = f"+331555{digit}{index}"
         invite = pstn.invite(f"sip:{user}@{carrier.ip}", to=f"<sip:{number}@{carrier.ip}>")
         complete(t, invite, pbx, number)
@@ -71,7 +71,7 @@ def run(t):
     carrier = Carrier(t)
     pbx, pstn = t.ua("a"), t.ua("c", node=(carrier.ip, 5060))
     config = "".join(trunk(user, transport, f"secret-{user}") for user, transport in ACCOUNTS.items()) + trunk("wrong", "udp", "x")
-    config += "".join(f'[[route]]\nprefix = "+49{index}"\ntrunks = ["{user}"]\n\n' for index, user in enumerate(ACCOUNTS))
+    config += "".join(f'[[route]]\nprefix = "+49{index}"\ntrunks = ["{user}"]\n\n' for index, user in enumerate(ACCOUNTS, 1))
     t.start_cluster(config + "[alarms]\nraise_after_ms = 500\n", nodes=3, is_sites=True,
                     a='role = "customer"\ninbound.caller_ids = ["*"]')
     cluster = t.cluster
@@ -94,7 +94,7 @@ def run(t):
     assert stacks.wait(lambda: [it["state"] for trunk in trunks() for it in trunk["registrations"]].count("registered") == 2, 5)
     calls(t, pbx, pstn, carrier, 2)
 
-    for command in (("route", "remove", "+490", "--yes"), ("trunk", "remove", "acme", "--yes")):
+    for command in (("route", "remove", "+491", "--yes"), ("trunk", "remove", "acme", "--yes")):
         result = cluster.command(host, *command)
         assert result.returncode == 0, result.stderr
     t.check(stacks.wait(lambda: carrier.saved("acme")[-1][3] == 0, 5), "the removed trunk is not unregistered")
