@@ -518,11 +518,14 @@ impl Case<'_> {
             let (until, allowance) = self.deadline(Event { at: billed_until + before, ..bye })?;
             (bye.at <= until.saturating_add(BILL_MS - before)).then_some(allowance)
         });
+        // A limit that is set or lowered during a call ends it within an increment.
+        let has_run_out =
+            bill.ends_with_increment || bill.end_reason == EndReason::BalanceExhausted;
         let allowance = if bill.is_estimated && self.is_dated_back(billed_until, bye) {
             Some(Allowance::EndEstimated)
         } else if bye.way == Way::Received {
             held_up
-        } else if is_disturbed && bill.ends_with_increment && shortage <= UNPAID_MS + BILL_MS {
+        } else if is_disturbed && has_run_out && shortage <= UNPAID_MS + BILL_MS {
             Some(Allowance::MoneyRanOut)
         } else {
             // A party has hung up while the switch's BYE, or its request for more money, was waiting.

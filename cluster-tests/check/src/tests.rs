@@ -1,7 +1,7 @@
 //! Each test changes one detail of a good call, and expects exactly the harms that follow.
 
 use holdline_kit::peer::{Anomaly, Kind, UaMethod, UaRole};
-use holdline_model::{Disposition, HangupBy, Relocation, TransferKind};
+use holdline_model::{Disposition, EndReason, HangupBy, Relocation, TransferKind};
 
 use crate::api::{Progress, Request, problems};
 use crate::example::{address, bill, dialog};
@@ -284,6 +284,12 @@ fn a_bill_is_short_only_back_to_an_outage_or_to_the_end_of_the_money() {
     unpaid(17_000).harms(&[H::Underbilled]);
     unpaid(17_000).lan(C::Off, 16_500).allows(&[(H::Underbilled, A::MoneyRanOut)]);
     unpaid(15_000).lan(C::Off, 14_500).harms(&[H::Underbilled]);
+    let limited = |ms| {
+        late_bye(20_010, ms).with(|call| call.bills[0].end_reason = EndReason::BalanceExhausted)
+    };
+    limited(17_000).lan(C::Off, 16_500).allows(&[(H::Underbilled, A::MoneyRanOut)]);
+    limited(15_000).lan(C::Off, 14_500).harms(&[H::Underbilled]);
+    limited(17_000).harms(&[H::Underbilled]);
     let slow = |ms, until| unpaid(ms).incident(C::Slow, None, 10_000, until);
     slow(17_000, 21_000).allows(&[(H::Underbilled, A::MoneyRanOut)]);
     slow(16_900, 21_000).harms(&[H::Underbilled]);
