@@ -71,6 +71,8 @@ pub(crate) struct Hangup<'a> {
     pub(crate) answered_at: Millis,
     /// See [`holdline_leg::Peer::alive_at`].
     pub(crate) alive_at: Millis,
+    /// See [`holdline_model::AnswerState::verified_at`]. Unlike `alive_at`, it outlasts a takeover.
+    pub(crate) verified_at: Millis,
 }
 
 impl Gaps {
@@ -100,6 +102,7 @@ impl Gaps {
             }
             may_swallow
         });
+        let outlived_until = hangup.alive_at.max(hangup.verified_at);
         for gap in gaps.into_iter().rev() {
             let window_ms = match copy_within_ms(&gap) {
                 Some(window_ms) => window_ms,
@@ -107,7 +110,7 @@ impl Gaps {
                 // lost its dialog in some other way.
                 None if hangup.alive_at.since(gap.end) > doubled_ms(&gap) => break,
                 // A later gap explains it, and the party has outlived this one.
-                None if earliest < hangup.arrived && hangup.alive_at >= gap.end => break,
+                None if earliest < hangup.arrived && outlived_until >= gap.end => break,
                 None => timeout_ms,
             };
             if earliest.since(gap.end) <= window_ms + SLACK_MS {

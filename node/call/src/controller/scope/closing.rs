@@ -102,6 +102,7 @@ fn earliest_hangup(
     if notice != Notice::Datagram || is_stranded || leg.relocation == Relocation::Pending {
         addresses.extend(leg.local_addresses());
     }
+    let answer = cx.record.answer.as_ref()?;
     let hangup = Hangup {
         notice,
         arrived,
@@ -109,7 +110,8 @@ fn earliest_hangup(
         local,
         addresses: &addresses,
         is_stranded,
-        answered_at: cx.record.answer.as_ref()?.at,
+        answered_at: answer.at,
+        verified_at: answer.verified_at,
         alive_at: cx.state(id).map(|state| state.peer.alive_at).unwrap_or_default(),
     };
     cx.env.gaps.earliest(hangup, cx.env.options.timers)
