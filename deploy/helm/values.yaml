@@ -29,14 +29,17 @@ sip:
   #   virtualIP     At one virtual IP per pod. Another pod takes the address over, and peers on UDP notice nothing.
   #   loadBalancer  At one address for all pods. Calls move by re-INVITE once the load balancer has dropped the pod.
   #   pod           At each pod's address, which peers must be able to reach. Calls move by re-INVITE.
-  # Relayed media uses UDP ports 16384-32767 of the same address. A load balancer cannot forward them, so in that mode set
-  # media = "direct" on every trunk and domain.
+  # Relayed media uses UDP ports 16384-32767 of the same address. A load balancer cannot forward them, so that mode rejects
+  # calls that need the relay.
   mode: host
   # The transports are udp, tcp, tls, ws and wss.
   listeners:
     - {transport: udp, port: 5060}
   # A Secret of type kubernetes.io/tls, for tls and wss listeners.
   tlsSecret: ""
+  host:
+    # Behind a 1:1 NAT: the public IPv4 address of each host that may run a pod, by its own, such as {10.0.1.5: 203.0.113.5}.
+    publicAddresses: {}
   virtualIP:
     # The hosts' interface, which must have the same name and layer 2 network on all of them.
     interface: eth0

@@ -33,11 +33,12 @@ monitoring:
   prometheusRule: {enabled: true}
 END
 helm lint --strict "$chart"
-for mode in host virtualIP loadBalancer pod; do
+public=$(for host in 1 2 3 4 5; do printf ',sip.host.publicAddresses.192\\.0\\.2\\.1%s=203.0.113.%s' $host $host; done)
+for mode in host "host$public" virtualIP loadBalancer pod; do
     values=(--values "$work/values.yaml" --set "sip.mode=$mode" --set-file configuration=deploy/cluster.toml)
     helm lint --strict "$chart" "${values[@]}"
     helm template sip "$chart" "${values[@]}" >"$work/manifests.yaml"
-    /usr/bin/python3 - "$work" <<'END'
+    /usr/bin/python3 - "$work" "$mode" <<'END'
 import base64, os, pathlib, re, subprocess, sys, yaml
 
 work = pathlib.Path(sys.argv[1])
@@ -56,6 +57,10 @@ for name, text in found.get(("ConfigMap", "sip-nodes"), {}).get("data", {}).item
 [api] = found["Service", "sip-customer-api"]["spec"]["ports"]
 assert {"name": api["targetPort"], "containerPort": 9443, "protocol": "TCP"} in container["ports"]
 assert {"name": "HOLDLINE_CUSTOMER_API_LISTEN", "value": "0.0.0.0:9443"} in container["env"]
+assert ({"name": "HOLDLINE_MEDIA_PORTS", "value": "none"} in container["env"]) == (sys.argv[2] == "loadBalancer")
+if "publicAddresses" in sys.argv[2]:
+    assert 'advertise="203.0.113.1:5061"' in found["ConfigMap", "sip-nodes"]["data"]["192.0.2.11.toml"]
+    assert container["args"] == ["node", "--config=/etc/holdline/nodes/$(POD_IP).toml"]
 for pod, expected in [("sip-2", "for node 3 of 3"), ("sip-4", "for a node that joins")]:
     def expand(text):
         text = text.replace("$(POD_NAME)", pod).replace("$(POD_IP)", "192.0.2.11")
@@ -95,9 +100,10 @@ customerAPI.port=8060|/customerAPI/port
 sip.mode=nodePort|/sip/mode
 sip.mode=virtualIP,sip.virtualIP.addresses={192.0.2.21,192.0.2.22}|2 addresses for 3 replicas
 sip.virtualIP.addresses={192.0.2.21,192.0.2.21}|/sip/virtualIP/addresses
+sip.host.publicAddresses.10\.0\.1\.5=203.0.113.5|1 hosts for 3 replicas
 sip.mode=loadBalancer|reserve an address
-sip.mode=loadBalancer,sip.loadBalancer.address=192.0.2.30,configuration=media = "relay"|would have no audio
-sip.mode=loadBalancer,sip.loadBalancer.address=192.0.2.30,configuration=srtp = 'required'|would have no audio
+sip.mode=loadBalancer,sip.loadBalancer.address=192.0.2.30,configuration=media = "relay"|would be rejected
+sip.mode=loadBalancer,sip.loadBalancer.address=192.0.2.30,configuration=srtp = 'required'|would be rejected
 sip.listeners[0].transport=tls,sip.listeners[0].port=5061|set sip.tlsSecret
 monitoring.serviceMonitor.enabled=true|needs an API token
 monitoring.serviceMonitor.enabled=true,monitoring.serviceMonitor.tokenSecret=viewer|must verify the nodes

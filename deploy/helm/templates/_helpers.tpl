@@ -17,12 +17,13 @@ app.kubernetes.io/component: node
 {{- end }}
 {{- end }}
 
-{{/* The value of sip.listener in TOML. Arguments: .Values.sip, the pod's SIP address. */}}
+{{/* The value of sip.listener in TOML. Arguments: .Values.sip, the pod's SIP address, its public address or "". */}}
 {{- define "holdline.listeners" -}}
 {{- $sip := index . 0 -}}
 [{{ range $sip.listeners -}}
 {transport="{{ .transport }}",address="{{ index $ 1 }}:{{ .port }}"
-{{- if eq $sip.mode "loadBalancer" }},advertise="{{ $sip.loadBalancer.address }}:{{ .port }}",local_networks=[]{{ end }}},
+{{- if eq $sip.mode "loadBalancer" }},advertise="{{ $sip.loadBalancer.address }}:{{ .port }}",local_networks=[]
+{{- else if index $ 2 }},advertise="{{ index $ 2 }}:{{ .port }}"{{ end }}},
 {{- end }}]
 {{- end }}
 

@@ -21,11 +21,15 @@
 {{- if and (eq $sip.mode "virtualIP") (lt (len $sip.virtualIP.addresses) $replicas) }}
 {{- fail (printf "sip.virtualIP.addresses has %d addresses for %d replicas: list one for each" (len $sip.virtualIP.addresses) $replicas) }}
 {{- end }}
+{{- $public := len $sip.host.publicAddresses }}
+{{- if and (eq $sip.mode "host") $public (lt $public $replicas) }}
+{{- fail (printf "sip.host.publicAddresses has %d hosts for %d replicas: list each host that may run a pod" $public $replicas) }}
+{{- end }}
 {{- if and (eq $sip.mode "loadBalancer") (not $sip.loadBalancer.address) }}
 {{- fail "sip.loadBalancer.address is empty, but the nodes must put it in their SIP messages: reserve an address, and set it" }}
 {{- end }}
 {{- if and (eq $sip.mode "loadBalancer") (regexMatch `(?m)^[^#\n]*\b(media\s*=\s*["']relay|srtp\s*=\s*["']required)["']` .Values.configuration) }}
-{{- fail "the configuration requires the media relay, which a load balancer cannot reach, so calls would have no audio: choose another sip.mode, or set media = \"direct\" and remove srtp = \"required\"" }}
+{{- fail "the configuration requires the media relay, which a load balancer cannot reach, so calls would be rejected: choose another sip.mode, or set media = \"direct\" and remove srtp = \"required\"" }}
 {{- end }}
 {{- range $sip.listeners }}
 {{- if and (has .transport (list "tls" "wss")) (not $sip.tlsSecret) }}

@@ -25,20 +25,31 @@ stringData:
   cluster.key: {{ randBytes 32 | sha256sum | quote }}
   admin.token: {{ randBytes 32 | sha256sum | quote }}
 {{- end }}
-{{- if eq .Values.sip.mode "virtualIP" }}
+{{- $sip := .Values.sip }}
+{{- $listeners := dict }}
+{{- if eq $sip.mode "virtualIP" }}
+{{- range $ordinal, $address := $sip.virtualIP.addresses }}
+{{- $_ := set $listeners (printf "%s-%d" $name $ordinal) (include "holdline.listeners" (list $sip $address "")) }}
+{{- end }}
+{{- else if eq $sip.mode "host" }}
+{{- range $address, $public := $sip.host.publicAddresses }}
+{{- $_ := set $listeners $address (include "holdline.listeners" (list $sip $address $public)) }}
+{{- end }}
+{{- end }}
+{{- if $listeners }}
 ---
-# An environment variable cannot select an address by the pod's ordinal, but a file name can.
+# An environment variable cannot select an address by the pod's ordinal or host, but a file name can.
 apiVersion: v1
 kind: ConfigMap
 metadata:
   name: {{ $name }}-nodes
   labels: {{- include "holdline.labels" . | nindent 4 }}
 data:
-  {{- range $ordinal, $address := .Values.sip.virtualIP.addresses }}
-  {{ $name }}-{{ $ordinal }}.toml: |
+  {{- range $file, $value := $listeners }}
+  {{ $file }}.toml: |
     # This section marks the file as a node file.
     [node]
     [sip]
-    listener = {{ include "holdline.listeners" (list $.Values.sip $address) }}
+    listener = {{ $value }}
   {{- end }}
 {{- end }}

@@ -3,6 +3,8 @@
 {{- $api := .Values.customerAPI }}
 {{- $apiSecret := and $api.enabled $api.tlsSecret }}
 {{- $hasVirtualIP := eq $sip.mode "virtualIP" }}
+{{- $isBehindNAT := and (eq $sip.mode "host") (not (empty $sip.host.publicAddresses)) }}
+{{- $nodeFile := $hasVirtualIP | ternary "$(POD_NAME)" ($isBehindNAT | ternary "$(POD_IP)" "") }}
 {{- $delay := eq $sip.mode "loadBalancer" | ternary $sip.loadBalancer.deregistrationSeconds 0 | int -}}
 apiVersion: apps/v1
 kind: StatefulSet
@@ -28,6 +30,8 @@ spec:
       {{- $annotations := deepCopy .Values.podAnnotations }}
       {{- if $hasVirtualIP }}
       {{- $_ := set $annotations "holdline/node-files" (list $sip.listeners $sip.virtualIP.addresses | toJson | sha256sum) }}
+      {{- else if $isBehindNAT }}
+      {{- $_ := set $annotations "holdline/node-files" (list $sip.listeners $sip.host.publicAddresses | toJson | sha256sum) }}
       {{- end }}
       annotations: {{ toJson $annotations }}
     spec:
@@ -36,8 +40,8 @@ spec:
       hostNetwork: true
       dnsPolicy: ClusterFirstWithHostNet
       {{- end }}
-      # On SIGTERM, a node drains for up to 35 s.
-      terminationGracePeriodSeconds: {{ add 45 $delay }}
+      # On SIGTERM, a node waits up to 120 s for streams, and drains for up to 35 s.
+      terminationGracePeriodSeconds: {{ add 165 $delay }}
       topologySpreadConstraints:
         - topologyKey: topology.kubernetes.io/zone
           maxSkew: 1
@@ -60,7 +64,7 @@ spec:
       containers:
         - name: holdline
           {{- include "holdline.container" (list . (include "holdline.user" .)) | nindent 10 }}
-          args: [node{{ if $hasVirtualIP }}, "--config=/etc/holdline/nodes/$(POD_NAME).toml"{{ end }}]
+          args: [node{{ with $nodeFile }}, "--config=/etc/holdline/nodes/{{ . }}.toml"{{ end }}]
           env:
             - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
             - {name: POD_IP, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
@@ -79,8 +83,14 @@ spec:
             - {name: HOLDLINE_SIP_VIRTUAL_IP_NETLINK_INTERFACE, value: {{ quote $sip.virtualIP.interface }}}
             {{- else }}
             - {name: HOLDLINE_SIP_ADDRESS_SCOPE, value: node}
+            {{- end }}
+            {{- if not $nodeFile }}
             - name: HOLDLINE_SIP_LISTENER
-              value: {{ include "holdline.listeners" (list $sip "$(POD_IP)") | squote }}
+              value: {{ include "holdline.listeners" (list $sip "$(POD_IP)" "") | squote }}
+            {{- end }}
+            {{- if eq $sip.mode "loadBalancer" }}
+            # A Service cannot publish a range of ports.
+            - {name: HOLDLINE_MEDIA_PORTS, value: none}
             {{- end }}
             {{- if $sip.tlsSecret }}
             - {name: HOLDLINE_SIP_TLS_CERTIFICATE, value: /run/tls/tls.crt}
@@ -119,7 +129,7 @@ spec:
             - {name: data, mountPath: /var/lib/holdline}
             - {name: keys, mountPath: /run/keys}
             - {name: configuration, mountPath: /etc/holdline/cluster}
-            {{- if $hasVirtualIP }}
+            {{- if $nodeFile }}
             - {name: nodes, mountPath: /etc/holdline/nodes}
             {{- end }}
             {{- if $sip.tlsSecret }}
@@ -134,7 +144,7 @@ spec:
       volumes:
         - {{ include "holdline.keysVolume" . | indent 10 | trim }}
         - {name: configuration, secret: {secretName: {{ $name }}-configuration, defaultMode: 288}}
-        {{- if $hasVirtualIP }}
+        {{- if $nodeFile }}
         - {name: nodes, configMap: {name: {{ $name }}-nodes}}
         {{- end }}
         {{- with $sip.tlsSecret }}

@@ -178,6 +178,16 @@ fn a_call_ends_if_its_anchor_is_lost_and_the_next_has_too_few_ports() {
 }
 
 #[test]
+fn without_ports_only_the_calls_that_need_no_relay_are_admitted() {
+    let mut world = world(&MediaPolicy::default(), 0);
+    world.engine.set_media(MediaRelay { keys: Arc::default(), ports: 0..=0 });
+    let (public, behind_nat) = (sdp("192.0.2.10"), sdp("192.168.1.7"));
+    assert_eq!(dial(&mut world, "1", "+1555", &behind_nat).summary(), "503 INVITE > caller");
+    assert_eq!(body(&dial(&mut world, "2", "+1555", &public)), public);
+    assert_eq!(body(&dial(&mut world, "3", "+1112", &behind_nat)), behind_nat, "an emergency call");
+}
+
+#[test]
 fn a_failover_needs_no_spare_ports() {
     let mut world = world(&relay(), 2);
     let first = dial(&mut world, "1", "+49", &sdp("192.0.2.10"));

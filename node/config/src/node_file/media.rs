@@ -32,7 +32,8 @@ pub(super) fn read(table: &Table<'_>) -> Option<MediaConfig> {
     keys! { table:
         /// The UDP ports for relayed RTP and RTCP at each SIP address. An audio call takes four, and an
         /// eighth is reserved for existing and emergency calls. Use the same range on every node, and
-        /// keep it below the kernel's ephemeral ports (`net.ipv4.ip_local_port_range`).
+        /// keep it below the kernel's ephemeral ports (`net.ipv4.ip_local_port_range`). With `"none"`, a
+        /// call that needs the relay is rejected with 503.
         ports: ty::text("string", parse_ports), or(PortRange(16_384..=32_767));
         /// The maximum number of relay processes, each of which uses at most one CPU. They are
         /// started as the number of relayed calls grows.
@@ -44,6 +45,10 @@ pub(super) fn read(table: &Table<'_>) -> Option<MediaConfig> {
 }
 
 fn parse_ports(text: &str) -> Result<PortRange, InvalidValue> {
+    if text == "none" {
+        // This range has no pair.
+        return Ok(PortRange(0..=0));
+    }
     let ends = text.split_once('-').and_then(|(low, high)| low.parse().ok().zip(high.parse().ok()));
     match ends.map(|(low, high): (u16, u16)| low..=high) {
         Some(ports) if *ports.start() >= 1_024 && pairs(&ports) >= 2 => Ok(PortRange(ports)),
