@@ -84,19 +84,45 @@ async fn a_menu_and_an_agent_continue_when_their_node_is_killed() {
 
     let start = app.message("start").await.unwrap();
     assert_eq!(start["start"]["callSid"], chosen["CallSid"]);
-    restart_node_1(&mut rig).await;
-    // The failback moves the stream, too.
-    let mut starts = vec![app.message("start").await.unwrap()];
-    let since = rig.clock.now() + SECOND / 2;
+    let owner = rig.cluster.admin(2).calls().await.unwrap()[0].owner;
+    rig.cluster.restart(1).unwrap();
+    until("node 1 is ready", async || rig.cluster.admin(1).ready().await).await;
+    let since = rig.clock.now() + 5 * SECOND;
     stream.receives(stream, since).await.unwrap();
-    rig.cluster.kill(1).unwrap();
-    starts.push(app.message("start").await.unwrap());
+    let calls = rig.cluster.admin(1).calls().await.unwrap();
+    assert_eq!(calls[0].owner, owner, "the failback has moved the stream");
+    rig.cluster.kill(owner.unwrap()).unwrap();
+    let again = app.message("start").await.unwrap();
     stream.receives(stream, rig.clock.now() + SECOND / 2).await.unwrap();
     let gap = stream.longest_gap(stream, since);
     println!("node killed during a stream: a gap of {gap:?}");
     assert!(gap <= MAX_GAP, "{gap:?}");
-    assert!(starts.iter().all(|again| again["start"] == start["start"]), "{start} {starts:?}");
+    assert_eq!(again["start"], start["start"]);
     call.hang_up().await.unwrap();
+    rig.cluster.pass().unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_frozen_agent_is_replaced_and_a_drain_waits_for_the_stream() {
+    let app = VoiceApplication::start(&[("agent", &stream_with("stall"))]).await.unwrap();
+    let rig = Rig::start(&ClusterOptions::default(), &TRUNKS, &app.config()).await;
+    let call = call(&rig, &app, "agent", recording()).await;
+    let stream = &call.stream;
+    let start = app.message("start").await.unwrap();
+    let admin = rig.cluster.admin(1);
+    admin.fetch(api::drain_node(1)).await.unwrap();
+    let failures =
+        async || admin.metrics().await.unwrap().sum("holdline_audio_failures_total", &[]);
+    until("the agent is given up", async || failures().await > 0.0).await;
+    assert_eq!(app.message("start").await.unwrap()["start"], start["start"]);
+    stream.receives(stream, rig.clock.now() + 2 * SECOND).await.unwrap();
+
+    let node = async || admin.health().await.unwrap().members.remove(0);
+    let waiting = node().await;
+    assert!(waiting.slots_owned > 0, "{waiting:?}");
+    assert_matches!(&waiting.legs_at_address[..], [leg] if leg.reason == api::StayingReason::Stream);
+    call.hang_up().await.unwrap();
+    until("the drain has finished", async || node().await.slots_owned == 0).await;
     rig.cluster.pass().unwrap();
 }
 
@@ -194,7 +220,6 @@ async fn bad_input_shows_in_the_trace_and_delays_no_other_call() {
         ("huge", "<Play>huge.wav</Play>".to_owned(), "larger than"),
         ("corrupt", "<Play>corrupt.wav</Play>".to_owned(), "no valid \"fmt\" chunk"),
         ("speech", "<Say>Hello.</Say>".to_owned(), "to speech failed"),
-        ("stall", stream_with("stall"), "does not read"),
         ("flood", stream_with("flood"), "of audio ahead"),
     ];
     let verbs = cases.each_ref().map(|(_, verb, _)| format!("{verb}<Redirect>next</Redirect>"));

@@ -15,7 +15,7 @@ use holdline_raft::RaftHandle;
 use holdline_storage::{StateError, StateReader};
 use holdline_switch::Switch;
 use holdline_switch::runtime::NodeRuntime;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use tracing::{info, warn};
 
 /// Drains the slots, the addresses and then the connections. The drain is skipped in a single-node
@@ -25,7 +25,11 @@ pub async fn drain(runtime: &NodeRuntime, raft: &RaftHandle, switch: &Switch) {
         return;
     }
     let mut calls = CallsAtAddress::default();
-    if timeout(DRAIN_TIMEOUT, drain_slots(runtime, raft, switch)).await.is_err() {
+    let has_drained = tokio::select! {
+        () = drain_slots(runtime, raft, switch) => true,
+        () = wait_for_streams(runtime, raft) => false,
+    };
+    if !has_drained {
         warn!(
             event = "node.drain_timed_out",
             "drain timed out; the other nodes will take over the remaining slots"
@@ -61,16 +65,35 @@ async fn drain_slots(runtime: &NodeRuntime, raft: &RaftHandle, switch: &Switch) 
     let _ended = progress.wait_for(|progress| progress.slots == 0).await;
 }
 
+/// Returns when the slots should have moved. The leader keeps them here while there are streams.
+async fn wait_for_streams(runtime: &NodeRuntime, raft: &RaftHandle) {
+    let began = Instant::now();
+    let mut waited_at = began;
+    while waited_at.elapsed() < DRAIN_TIMEOUT {
+        sleep(STREAM_POLL_INTERVAL).await;
+        // Without a leader, no stream stays open for long, and none is recorded as ended.
+        if began.elapsed() < runtime.config.cluster.drain_timeout
+            && raft.leadership().borrow().leader.is_some()
+            && let Some(calls) = count_calls(runtime, raft).await.filter(|calls| calls.has_stream)
+        {
+            if waited_at == began {
+                info!(event = "node.draining", %calls, "waiting for the calls with a stream to end");
+            }
+            waited_at = Instant::now();
+        }
+    }
+}
+
+async fn count_calls(runtime: &NodeRuntime, raft: &RaftHandle) -> Option<CallsAtAddress> {
+    let state = raft.state();
+    let me = runtime.config.node.id;
+    holdline_raft::offload(&runtime.tasks, move || calls_at_address(&state, me)).await.ok()?.ok()
+}
+
 /// Waits until no call uses an address that stayed with this node. `last` receives the last calls that did.
 async fn drain_addresses(runtime: &NodeRuntime, raft: &RaftHandle, last: &mut CallsAtAddress) {
-    loop {
-        let state = raft.state();
-        let me = runtime.config.node.id;
-        let calls = holdline_raft::offload(&runtime.tasks, move || calls_at_address(&state, me));
-        match calls.await {
-            Ok(Ok(calls)) if calls.count > 0 => *last = calls,
-            _ => break,
-        }
+    while let Some(calls) = count_calls(runtime, raft).await.filter(|calls| calls.count > 0) {
+        *last = calls;
         sleep(POLL_INTERVAL).await;
     }
     if last.count > 0 {
@@ -85,6 +108,8 @@ pub struct CallsAtAddress {
     pub count: usize,
     /// Their first legs there, at most 20.
     pub legs: Vec<StayingLegView>,
+    /// Whether these calls have streams, and keep the node's slots from moving.
+    pub has_stream: bool,
 }
 
 impl fmt::Display for CallsAtAddress {
@@ -99,7 +124,8 @@ impl fmt::Display for CallsAtAddress {
     }
 }
 
-/// Finds the calls that use an address that `node` holds. Reads all calls, unless it holds none.
+/// Finds the calls that use an address that `node` holds: while it has slots, only those with a stream.
+/// Reads all calls, unless it holds none.
 pub(crate) fn calls_at_address(
     state: &StateReader,
     node: NodeId,
@@ -107,9 +133,11 @@ pub(crate) fn calls_at_address(
     let slots = state.slots();
     let addresses = SlotTable::new(&slots, &state.nodes()).addresses_of(node);
     let mut found = CallsAtAddress::default();
+    let has_slots = slots.iter().any(|record| record.owner == node);
     for record in slots.iter().filter(|_| !addresses.is_empty()) {
         state.for_each_call(record.slot, |call| {
-            let staying = staying_legs(&call, &addresses);
+            let staying = staying_legs(&call, &addresses, has_slots);
+            found.has_stream |= has_slots && !staying.is_empty();
             found.count += usize::from(!staying.is_empty());
             let room = MAX_NAMED_LEGS - found.legs.len();
             found.legs.extend(staying.into_iter().take(room));
@@ -119,8 +147,19 @@ pub(crate) fn calls_at_address(
     Ok(found)
 }
 
+/// Returns whether a call has a stream that runs on the node that holds one of `addresses`.
+pub(crate) fn has_stream_at(call: &CallRecord, addresses: &BTreeSet<SocketAddr>) -> bool {
+    call.end.is_none()
+        && call.media.as_deref().is_some_and(|media| addresses.contains(&media.anchor))
+        && !call.streams().is_empty()
+}
+
 /// Returns the legs of a call that use one of `addresses` for signaling or, if none does, for media.
-fn staying_legs(call: &CallRecord, addresses: &BTreeSet<SocketAddr>) -> Vec<StayingLegView> {
+fn staying_legs(
+    call: &CallRecord,
+    addresses: &BTreeSet<SocketAddr>,
+    is_only_for_streams: bool,
+) -> Vec<StayingLegView> {
     let legs = || call.legs.iter().filter(|leg| call.end.is_none() && !leg.is_leaving());
     let flow = |leg: &LegRecord| match (&leg.dialog, call.target(leg.id)) {
         (Some(dialog), _) => dialog.flow,
@@ -137,6 +176,11 @@ fn staying_legs(call: &CallRecord, addresses: &BTreeSet<SocketAddr>) -> Vec<Stay
             reason,
         }
     };
+    if is_only_for_streams {
+        let streams = if has_stream_at(call, addresses) { call.streams() } else { Vec::new() };
+        let streamed = legs().filter(|leg| streams.iter().any(|stream| stream.leg == leg.id));
+        return streamed.map(|leg| describe(leg, StayingReason::Stream)).collect();
+    }
     let is_there = |leg: &&LegRecord| {
         leg.local_addresses().chain([flow(leg).local]).any(|local| addresses.contains(&local))
     };
@@ -168,8 +212,8 @@ const MAX_NAMED_LEGS: usize = 20;
 /// How many of them fit in a message.
 const MAX_SHOWN_LEGS: usize = 4;
 
-/// How long a stopping node waits for its slots to move. A move may itself wait for calls that are
-/// being set up.
+/// How long a stopping node without streams waits for its slots to move. A move may itself wait for
+/// calls that are being set up.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(7);
 
 /// How long it then waits for calls to leave its addresses.
@@ -177,6 +221,7 @@ const ADDRESS_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The interval between counts of those calls.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
+const STREAM_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// How long it keeps forwarding after the last call has left or ended. The last ACK or BYE follows the
 /// commit, and may have to be retransmitted.

@@ -1,6 +1,6 @@
 //! A voice application: a web server with fixed TwiML, and an agent for Twilio's Media Streams.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
@@ -30,7 +30,7 @@ type Fields = BTreeMap<String, String>;
 /// The servers, which stop when this is dropped.
 ///
 /// The agent returns the audio that it receives, unless the stream's parameter `behavior` is `listen`,
-/// `stall` (it stops reading) or `flood`.
+/// `stall` (it stops reading a stream's first connection) or `flood`.
 #[derive(Debug)]
 pub struct VoiceApplication {
     web: SocketAddr,
@@ -46,6 +46,8 @@ struct Shared {
     requests: Mutex<Vec<(String, Fields)>>,
     /// The messages that the agent has received, except `media`.
     messages: Mutex<Vec<Value>>,
+    /// The SIDs of the streams that have stalled.
+    stalled: Mutex<BTreeSet<String>>,
     orders: broadcast::Sender<Value>,
 }
 
@@ -66,6 +68,7 @@ impl VoiceApplication {
             files: Mutex::default(),
             requests: Mutex::default(),
             messages: Mutex::default(),
+            stalled: Mutex::default(),
             orders: broadcast::Sender::new(16),
         });
         let address = web.local_addr()?;
@@ -178,9 +181,11 @@ async fn converse(connection: TcpStream, shared: Arc<Shared>) -> Result<(), tung
     let mut start = Value::Null;
     loop {
         let behavior = start["customParameters"]["behavior"].as_str();
-        let echoes = behavior.is_none();
+        let echoes = behavior != Some("listen");
         let mut reply = match behavior {
-            Some("stall") => std::future::pending().await,
+            Some("stall") if shared.stalled.lock().insert(start["streamSid"].to_string()) => {
+                std::future::pending().await
+            }
             Some("flood") => return flood(socket).await,
             _ => tokio::select! {
                 Ok(order) = orders.recv() => order,

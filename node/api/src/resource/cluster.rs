@@ -354,7 +354,8 @@ pub struct StayingLegView {
     #[schema(value_type = schema::SocketAddr)]
     pub peer: SocketAddr,
     /// `ringing`; `moving` while its re-INVITE is pending; `rejected` if the peer did not accept that;
-    /// `unreachable` if no other node reaches the peer; `media` if only the audio is still relayed here.
+    /// `unreachable` if no other node reaches the peer; `media` if only the audio is still relayed here;
+    /// `stream` if the drain waits for its stream to end.
     pub reason: StayingReason,
 }
 
@@ -374,6 +375,7 @@ pub enum StayingReason {
     Rejected,
     Unreachable,
     Media,
+    Stream,
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize, IntoParams)]

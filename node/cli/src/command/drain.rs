@@ -71,7 +71,7 @@ pub(crate) fn run(
 pub(super) fn pending(node: &NodeView, draining: bool) -> Option<String> {
     let NodeView { id, slots_owned: owned, calls_at_address: calls, .. } = *node;
     let has_moved = if draining { owned == 0 } else { owned >= node.slots_preferred };
-    if !has_moved {
+    if !has_moved && calls == 0 {
         return Some(format!("node {id} owns {owned}", owned = counted(owned, "slot")));
     }
     let mut named: Vec<_> =

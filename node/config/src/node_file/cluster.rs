@@ -47,6 +47,8 @@ pub struct ClusterConfig {
     /// No round-trip time is configured, so the Raft timeouts follow the measured one.
     pub auto_tune: bool,
     pub failback_delay: Duration,
+    /// How long a drain waits for calls with a stream.
+    pub drain_timeout: Duration,
 }
 
 /// An entry of `cluster.members`.
@@ -116,6 +118,9 @@ pub(super) fn read(
         slots: ty::int(1..=limits::MAX_SLOTS.into()), or(limits::DEFAULT_SLOTS);
         /// How long a restarted node must be up and caught up before its slots fail back to it.
         failback_delay_ms: ty::timeout(), or(Duration::from_secs(10));
+        /// How long a drain or a shutdown waits for calls with a stream, such as those of voice agents,
+        /// before it moves them too. Use the same value on all nodes.
+        drain_timeout_s: ty::seconds(0..=86_400), or(Duration::from_mins(2));
         /// Certificates from your own CA for connections between nodes. Without this table, nodes
         /// use certificates derived from the cluster key. The files are reloaded when they change.
         tls: ty::table(read_tls);
@@ -170,6 +175,7 @@ pub(super) fn read(
         raft,
         auto_tune: round_trip_ms.is_none(),
         failback_delay: failback_delay_ms,
+        drain_timeout: drain_timeout_s,
     })
 }
 

@@ -316,8 +316,8 @@ fn draining(member: &MemberStatus) -> Reason {
     let calls = &member.calls_at_address;
     let detail = match (member.slots_owned, calls.count) {
         (0, 0) => format!("node {node} is drained"),
-        (0, _) => format!("node {node} is draining, and is still used by {calls}"),
-        (slots, _) => format!("node {node} is draining, and still owns {}", counted(slots, "slot")),
+        (_, 1..) => format!("node {node} is draining, and is still used by {calls}"),
+        (slots, 0) => format!("node {node} is draining, and still owns {}", counted(slots, "slot")),
     };
     let next_step = if calls.count > 0 {
         format!("before you stop it, wait for these calls with holdline node drain {node} --wait")

@@ -1,4 +1,4 @@
-//! Defers planned slot moves (drain and failback) while calls are being set up over connections.
+//! Defers planned slot moves (drain and failback) while they would harm calls.
 //!
 //! A preferred owner's address moves with its slots, which closes its connections. Established
 //! calls are not affected. However, a phone whose connection breaks before the answer often
@@ -7,17 +7,24 @@
 //!
 //! A drain that leaves the address behind waits for all call setups, because only an established
 //! dialog can be moved to another address.
+//!
+//! A stream's WebSocket cannot move, and no agent keeps its conversation across a new one. A drain waits
+//! for such calls until its deadline, and a failback for as long as they last.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
 use std::ops::ControlFlow;
 use std::time::{Duration, Instant};
 
-use holdline_cluster::ownership::{NodeState, PlanOptions};
-use holdline_model::{CallRecord, NodeId, Phase, SlotId, SlotMove, SlotRecord, TransferReason};
+use holdline_cluster::ownership::{NodeState, PlanOptions, SlotTable};
+use holdline_model::{
+    CallRecord, NodeId, NodeRecord, Phase, SlotId, SlotMove, SlotRecord, TransferReason,
+};
 use holdline_storage::StateReader;
 use tracing::info;
 
 use super::LeaderLoop;
+use crate::drain::has_stream_at;
 
 /// For each preferred owner whose slots should move, and the name of the reason: when the move was
 /// first deferred, and when to check again.
@@ -33,7 +40,8 @@ impl LeaderLoop {
         reason: TransferReason,
         moves: Vec<SlotMove>,
     ) -> Vec<SlotMove> {
-        let Some(max_delay) = max_delay(reason, &self.plan) else { return moves };
+        let drain_timeout = self.config.cluster.drain_timeout;
+        let Some(limits) = Limits::of(reason, &self.plan, drain_timeout) else { return moves };
         let now = self.clock.monotonic();
         let mut by_preferred_owner: BTreeMap<NodeId, Vec<SlotMove>> = BTreeMap::new();
         for step in moves {
@@ -43,14 +51,16 @@ impl LeaderLoop {
         }
         let mut due = Vec::new();
         for (preferred_owner, group) in by_preferred_owner {
-            let is_deferred = match deferred.wait(preferred_owner, reason, now, max_delay) {
+            let is_deferred = match deferred.wait(preferred_owner, reason, now, limits) {
                 None => false,
                 Some(Deferral::RecentlyChecked) => true,
+                Some(Deferral::CheckStreams) => self.interrupts_stream(&group).await,
                 Some(Deferral::Check) => {
                     let loses_address = reason == TransferReason::Drain
                         && self.leaves_scope(preferred_owner, &group);
                     let is_at_risk = if loses_address { is_in_setup } else { needs_connection };
-                    self.has_call(&group, is_at_risk).await
+                    let slots = group.iter().map(|step| step.slot).collect();
+                    self.has_call(slots, is_at_risk).await || self.interrupts_stream(&group).await
                 }
             };
             if !is_deferred {
@@ -67,10 +77,22 @@ impl LeaderLoop {
         pair.is_some_and(|(home, to)| !home.shares_addresses_with(&to))
     }
 
-    async fn has_call(&self, moves: &[SlotMove], matches: fn(&CallRecord) -> bool) -> bool {
+    /// A call in any slot may be relayed at an address that these moves take from its node.
+    async fn interrupts_stream(&self, moves: &[SlotMove]) -> bool {
+        let slots = self.state.slots();
+        let addresses = uprooted_addresses(&slots, &self.state.nodes(), moves);
+        let all = slots.iter().map(|record| record.slot).collect();
+        !addresses.is_empty()
+            && self.has_call(all, move |call| has_stream_at(call, &addresses)).await
+    }
+
+    async fn has_call(
+        &self,
+        slots: Vec<SlotId>,
+        matches: impl Fn(&CallRecord) -> bool + Send + 'static,
+    ) -> bool {
         let state = self.state.clone();
-        let slots: Vec<SlotId> = moves.iter().map(|step| step.slot).collect();
-        let scan = move || slots.into_iter().any(|slot| slot_has_call(&state, slot, matches));
+        let scan = move || slots.into_iter().any(|slot| slot_has_call(&state, slot, &matches));
         // This fails only when the node is stopping.
         holdline_raft::offload(&self.tasks, scan).await.unwrap_or(false)
     }
@@ -79,8 +101,10 @@ impl LeaderLoop {
 /// The next step for a move that may still be deferred.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Deferral {
-    /// Check for calls that are being set up.
+    /// Check for calls that are being set up, and for streams.
     Check,
+    /// Only streams are still waited for.
+    CheckStreams,
     /// The last check is recent, so keep waiting.
     RecentlyChecked,
 }
@@ -109,44 +133,78 @@ impl DeferredMoves {
         });
     }
 
-    /// Returns `None` once the move has been deferred for `max_delay`.
+    /// Returns `None` once the move has been deferred for both limits.
     fn wait(
         &mut self,
         preferred_owner: NodeId,
         reason: TransferReason,
         now: Instant,
-        max_delay: Duration,
+        limits: Limits,
     ) -> Option<Deferral> {
         let key = (preferred_owner, reason.as_str());
         let (since, check_at) = self.0.entry(key).or_insert_with(|| {
             info!(
                 event = "slots.move_deferred", %preferred_owner,
-                "moving this node's slots is deferred until the calls that it would interrupt are set up"
+                "moving this node's slots is deferred until it would interrupt no call setup and no stream"
             );
             (now, now)
         });
-        if now.saturating_duration_since(*since) >= max_delay {
+        let waited = now.saturating_duration_since(*since);
+        if waited >= limits.setups.max(limits.streams) {
             return None;
         }
         if now < *check_at {
             return Some(Deferral::RecentlyChecked);
         }
-        *check_at = now + POLL_INTERVAL;
-        Some(Deferral::Check)
+        let (interval, check) = match waited < limits.setups {
+            true => (POLL_INTERVAL, Deferral::Check),
+            false => (STREAM_POLL_INTERVAL, Deferral::CheckStreams),
+        };
+        *check_at = now + interval;
+        Some(check)
     }
 }
 
-/// Returns how long a move may be deferred, or `None` if it must happen immediately.
-fn max_delay(reason: TransferReason, options: &PlanOptions) -> Option<Duration> {
-    match reason {
-        TransferReason::Drain => Some(MAX_DRAIN_DELAY),
-        TransferReason::Failback => Some(options.failback_delay),
-        TransferReason::Formed | TransferReason::Failure | TransferReason::Restart => None,
+/// How long a move waits for call setups, and for streams.
+#[derive(Clone, Copy, Debug)]
+struct Limits {
+    setups: Duration,
+    streams: Duration,
+}
+
+impl Limits {
+    /// Returns `None` if the move must happen immediately.
+    fn of(reason: TransferReason, options: &PlanOptions, drain_timeout: Duration) -> Option<Self> {
+        match reason {
+            TransferReason::Drain => Some(Self { setups: MAX_DRAIN_DELAY, streams: drain_timeout }),
+            TransferReason::Failback => {
+                Some(Self { setups: options.failback_delay, streams: Duration::MAX })
+            }
+            TransferReason::Formed | TransferReason::Failure | TransferReason::Restart => None,
+        }
     }
+}
+
+/// Returns the working addresses that these moves would give to another node, or put out of service.
+fn uprooted_addresses(
+    slots: &[SlotRecord],
+    nodes: &[NodeRecord],
+    moves: &[SlotMove],
+) -> BTreeSet<SocketAddr> {
+    let moved = |record: &SlotRecord| {
+        let step = moves.iter().find(|step| step.slot == record.slot);
+        SlotRecord { owner: step.map_or(record.owner, |step| step.to), ..record.clone() }
+    };
+    let before = SlotTable::new(slots, nodes);
+    let after = SlotTable::new(&slots.iter().map(moved).collect::<Vec<_>>(), nodes);
+    let is_uprooted = |address: &SocketAddr| {
+        after.lost().contains(address) || after.holder_of(*address) != before.holder_of(*address)
+    };
+    before.addresses().difference(before.lost()).copied().filter(is_uprooted).collect()
 }
 
 /// A read error does not defer the move.
-fn slot_has_call(state: &StateReader, slot: SlotId, matches: fn(&CallRecord) -> bool) -> bool {
+fn slot_has_call(state: &StateReader, slot: SlotId, matches: impl Fn(&CallRecord) -> bool) -> bool {
     let mut found = false;
     let read = state.for_each_call(slot, |call| {
         found = matches(&call);
@@ -171,6 +229,7 @@ const MAX_DRAIN_DELAY: Duration = Duration::from_secs(5);
 
 /// The interval between checks, each of which reads all calls of the slots.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
+const STREAM_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 #[cfg(test)]
 mod tests {
@@ -185,20 +244,22 @@ mod tests {
     fn checks_periodically_until_the_maximum_delay_has_passed() {
         let begin = holdline_switch::clock::Clock::start().monotonic();
         let mut deferred = DeferredMoves::default();
-        let max_delay = Duration::from_secs(1);
+        let limits = Limits { setups: Duration::from_secs(1), streams: Duration::from_secs(9) };
         let mut at = |ms| {
             deferred.wait(
                 NodeId(1),
                 TransferReason::Drain,
                 begin + Duration::from_millis(ms),
-                max_delay,
+                limits,
             )
         };
         assert_eq!(at(0), Some(Deferral::Check));
         assert_eq!(at(20), Some(Deferral::RecentlyChecked));
         assert_eq!(at(250), Some(Deferral::Check));
         assert_eq!(at(999), Some(Deferral::Check));
-        assert_eq!(at(1_000), None);
+        assert_eq!(at(1_249), Some(Deferral::CheckStreams));
+        assert_eq!(at(2_248), Some(Deferral::RecentlyChecked));
+        assert_eq!(at(9_000), None);
     }
 
     #[test]
@@ -217,6 +278,8 @@ mod tests {
         assert!(at(1_000, 1, Presence::Alive, false).is_empty());
         assert_eq!(at(20_000, 1, Presence::Alive, true), [Some(Deferral::Check)], "second drain");
         assert_eq!(at(40_000, 2, Presence::Alive, false), [Some(Deferral::Check)], "failback");
+        let hours_later = at(40_000_000, 2, Presence::Alive, false);
+        assert_eq!(hours_later, [Some(Deferral::CheckStreams)], "a failback has no deadline");
     }
 
     /// Returns a function that runs one iteration for a slot whose preferred owner is node 1. It
@@ -240,7 +303,7 @@ mod tests {
             deferred.follow(&slots, &nodes, &planned);
             let mut steps = Vec::new();
             for (reason, _) in planned {
-                let limit = max_delay(reason, &options).unwrap();
+                let limit = Limits::of(reason, &options, Duration::ZERO).unwrap();
                 steps.push(deferred.wait(NodeId(1), reason, now, limit));
             }
             steps

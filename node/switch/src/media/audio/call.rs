@@ -228,6 +228,13 @@ impl CallAudio {
                 let cues = self.sources[index].queue.clear(self.call, &mut out.commands);
                 self.follow_cues(now, index, cues, out);
             }
+            FromSource::Died(cause) => {
+                let source = &mut self.sources[index];
+                source.queue.clear(self.call, &mut out.commands);
+                let tenant =
+                    source.stream().map(|stream| stream.tenant.clone()).unwrap_or_default();
+                out.failures.push(Failure { call: self.call, tenant, kind: "agent", cause });
+            }
             FromSource::Closed(cause) => self.finish(now, index, cause, out),
         }
         self.feed(out);

@@ -1,16 +1,23 @@
 //! The task of a playback: loads its sounds in turn, and cuts them into pieces.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use holdline_audio::protocol::Samples;
 use holdline_model::audio::{Playback, Position, RepeatedSound, Sound};
 use tokio::sync::{Semaphore, mpsc};
+use tokio::time::{Instant, sleep};
 
 use super::documents::Documents;
 use super::queue::{
     AHEAD_MS, Cue, FromSource, LINEAR_BYTES_PER_MS, PIECE_MS, Piece, SourceSender, ToSource,
 };
-use super::sounds::{Clip, Sounds};
+use super::sounds::{BUSY, Clip, Sounds};
+
+/// How long a sound waits for its turn to be loaded. After a takeover, all playbacks of the lost node need
+/// their sounds at once, and so do those that start meanwhile. A failure would hang up on the caller.
+const MAX_WAIT: Duration = Duration::from_mins(1);
+const RETRY_AFTER: Duration = Duration::from_millis(50);
 
 /// Runs until the last piece is queued, or until `inbox` closes.
 pub(super) async fn run(
@@ -21,7 +28,7 @@ pub(super) async fn run(
     sender: SourceSender,
     mut inbox: mpsc::Receiver<ToSource>,
 ) {
-    let load = |sound| sounds.load(&playback.tenant, sound);
+    let load = |sound| load_in_turn(sound, |sound| sounds.load(&playback.tenant, sound));
     let play = async {
         let cause = match documents.resolve(sender.call, &playback, &sounds).await {
             Ok(resolved) => play(&resolved, from, load, &sender).await.err(),
@@ -33,6 +40,20 @@ pub(super) async fn run(
     tokio::select! {
         () = play => {}
         None = inbox.recv() => {}
+    }
+}
+
+/// Asks again while the node is busy. The load of a playback that has ended is thus soon given up.
+async fn load_in_turn<F: Future<Output = Result<Clip, String>>>(
+    sound: Sound,
+    load: impl Fn(Sound) -> F,
+) -> Result<Clip, String> {
+    let began = Instant::now();
+    loop {
+        match load(sound.clone()).await {
+            Err(cause) if cause == BUSY && began.elapsed() < MAX_WAIT => sleep(RETRY_AFTER).await,
+            loaded => return loaded,
+        }
     }
 }
 
@@ -84,11 +105,24 @@ async fn send(
 #[cfg(test)]
 mod tests {
     use std::future::ready;
-    use std::time::Duration;
 
     use holdline_model::{CallId, SlotId};
 
     use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_sound_waits_for_its_turn_for_a_minute() {
+        let load_when_free = async |after_s| {
+            let free_at = Instant::now() + Duration::from_secs(after_s);
+            let load = |_| match Instant::now() < free_at {
+                true => ready(Err(BUSY.to_owned())),
+                false => ready(Ok(Clip::silence(Duration::ZERO))),
+            };
+            load_in_turn(Sound::Url(String::new()), load).await.err()
+        };
+        assert_eq!(load_when_free(59).await, None);
+        assert_eq!(load_when_free(61).await.unwrap(), BUSY);
+    }
 
     #[tokio::test]
     async fn a_playback_resumes_at_its_position_and_ends_at_a_sound_that_fails() {

@@ -44,6 +44,8 @@ pub(super) enum Cue {
 pub(super) enum FromSource {
     Piece(Piece),
     Clear,
+    /// A stream's server has died, and the next one knows nothing of what is queued.
+    Died(String),
     /// A stream has ended. With a cause, it has failed.
     Closed(Option<String>),
 }

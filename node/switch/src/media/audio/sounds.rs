@@ -363,7 +363,7 @@ async fn wait_for(pool: &Pool, tenant: &Name) -> Result<Share, String> {
 }
 
 const NOT_ALONE: &str = "a document must be the only sound of its playback";
-const BUSY: &str = "too many sounds are being loaded";
+pub(super) const BUSY: &str = "too many sounds are being loaded";
 const NO_SPEECH: &str = "the conversion of text to speech failed or timed out: the node needs espeak-ng or a working [speech]";
 const NO_MEMORY: &str = "the sounds that are being played take too much memory";
 

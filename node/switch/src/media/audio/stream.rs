@@ -11,7 +11,7 @@ use std::time::Duration;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use futures::{SinkExt as _, StreamExt as _};
+use futures::{FutureExt as _, SinkExt as _, StreamExt as _};
 use holdline_audio::protocol::Samples;
 use holdline_guard::{Meter, MeterRate};
 use holdline_model::CallId;
@@ -25,9 +25,10 @@ use serde_json::{Map, Value, json};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpSocket, TcpStream};
 use tokio::sync::{Semaphore, mpsc, watch};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout};
 use tokio_rustls::TlsConnector;
 use tokio_tungstenite::tungstenite::client::IntoClientRequest as _;
+use tokio_tungstenite::tungstenite::error::ProtocolError;
 use tokio_tungstenite::tungstenite::protocol::frame::coding::CloseCode;
 use tokio_tungstenite::tungstenite::protocol::{CloseFrame, WebSocketConfig};
 use tokio_tungstenite::tungstenite::{self, Message};
@@ -60,33 +61,29 @@ impl Connector {
         self,
         stream: Stream,
         sender: SourceSender,
-        mut inbox: mpsc::Receiver<ToSource>,
+        inbox: mpsc::Receiver<ToSource>,
     ) {
-        // Audio from before the connection would arrive late, and delay all that follows it.
-        let discard = async { while inbox.recv().await.is_some() {} };
-        let connected = tokio::select! {
-            connected = Box::pin(self.connect_with_retries(&stream)) => connected,
-            () = discard => return,
-        };
-        match connected {
-            Ok(socket) => converse(socket, &stream, &sender, inbox).await,
-            Err(cause) => {
-                let cause = format!("cannot open the WebSocket: {cause}");
-                sender.send(FromSource::Closed(Some(cause))).await;
-            }
-        }
+        let connect = |urls| Box::pin(self.connect_with_retries(&stream, urls));
+        keep_open(&stream, &sender, inbox, connect).await;
     }
 
     /// After a takeover, a server may reject a connection until it has noticed the end of the last one.
-    async fn connect_with_retries(&self, stream: &Stream) -> Result<Socket, String> {
+    async fn connect_with_retries(
+        &self,
+        stream: &Stream,
+        urls: Vec<String>,
+    ) -> Result<(Socket, String), String> {
         let began = Instant::now();
         let mut delay = FIRST_RETRY_AFTER;
+        let mut cause = String::new();
         loop {
-            let cause = match timeout(CONNECT_TIMEOUT, self.connect(stream)).await {
-                Ok(Ok(socket)) => return Ok(socket),
-                Ok(Err(cause)) => cause,
-                Err(_) => format!("no response within {CONNECT_TIMEOUT:?}"),
-            };
+            for url in &urls {
+                cause = match timeout(CONNECT_TIMEOUT, self.connect(stream, url)).await {
+                    Ok(Ok(socket)) => return Ok((socket, url.clone())),
+                    Ok(Err(cause)) => cause,
+                    Err(_) => format!("no response within {CONNECT_TIMEOUT:?}"),
+                };
+            }
             if began.elapsed() + delay > RETRY_FOR {
                 return Err(cause);
             }
@@ -95,8 +92,7 @@ impl Connector {
         }
     }
 
-    async fn connect(&self, stream: &Stream) -> Result<Socket, String> {
-        let url = stream.settings.url.as_str();
+    async fn connect(&self, stream: &Stream, url: &str) -> Result<Socket, String> {
         let mut request = url.into_client_request().map_err(text)?;
         let token = self.tokens.signing_token(&stream.tenant).await;
         let token = token.map_err(|_| "the request could not be signed")?;
@@ -151,21 +147,57 @@ fn text(error: impl ToString) -> String {
     error.to_string()
 }
 
-/// Exchanges messages until either side ends the stream, and then closes the socket.
-async fn converse(
-    mut socket: Socket,
+/// Opens a stream, and opens it again when its server has died. `connect` tries URLs in order.
+async fn keep_open<F: Future<Output = Result<(Socket, String), String>>>(
     stream: &Stream,
     sender: &SourceSender,
     mut inbox: mpsc::Receiver<ToSource>,
+    connect: impl Fn(Vec<String>) -> F,
 ) {
-    let code = match exchange(&mut socket, stream, sender, &mut inbox).await {
-        Ok(code) => code,
-        Err(cause) => {
-            sender.send(FromSource::Closed(cause)).await;
-            CloseCode::Normal
+    let settings = &stream.settings;
+    let fallbacks = settings.parameters.iter().filter(|(name, _)| name == FALLBACK_URL).take(1);
+    let mut urls = vec![settings.url.clone()];
+    urls.extend(fallbacks.map(|(_, url)| url.clone()));
+    let mut death = None;
+    for _ in 0..=MAX_REOPENINGS {
+        // Audio from before the connection would arrive late, and delay all that follows it.
+        let discard = async { while inbox.recv().await.is_some() {} };
+        let connected = tokio::select! {
+            connected = connect(urls.clone()) => connected,
+            () = discard => return,
+        };
+        let (mut socket, url) = match connected {
+            Ok(connected) => connected,
+            Err(cause) => {
+                death.get_or_insert(format!("cannot open the WebSocket: {cause}"));
+                break;
+            }
+        };
+        match exchange(&mut socket, stream, sender, &mut inbox).await {
+            End::Ours(code) => return close(socket, code).await,
+            End::Theirs(cause) => {
+                sender.send(FromSource::Closed(cause)).await;
+                return close(socket, CloseCode::Normal).await;
+            }
+            End::Died(cause) => sender.send(FromSource::Died(death.insert(cause).clone())).await,
         }
-    };
-    // Unread data would turn the close into a reset, which can discard the last messages.
+        urls.sort_by_key(|other| *other == url);
+    }
+    sender.send(FromSource::Closed(death)).await;
+}
+
+/// How a connection has ended.
+enum End {
+    /// This side ends the stream, with this code.
+    Ours(CloseCode),
+    /// The server has ended the stream, or has broken a rule, which is the cause.
+    Theirs(Option<String>),
+    /// The server has died or frozen.
+    Died(String),
+}
+
+/// Unread data would turn the close into a reset, which can discard the last messages.
+async fn close(mut socket: Socket, code: CloseCode) {
     let close = async {
         let _broken = socket.close(Some(CloseFrame { code, reason: "".into() })).await;
         while let Some(Ok(_)) = socket.next().await {}
@@ -173,35 +205,57 @@ async fn converse(
     let _stalled = timeout(CLOSE_TIMEOUT, close).await;
 }
 
-/// Returns the code with which this side ends the stream. An error means that the server has ended it,
-/// and has a cause if the stream has failed.
+/// Exchanges messages until the connection ends.
 async fn exchange(
     socket: &mut Socket,
     stream: &Stream,
     sender: &SourceSender,
     inbox: &mut mpsc::Receiver<ToSource>,
-) -> Result<CloseCode, Option<String>> {
+) -> End {
     let began = Instant::now();
     let mut encoder = Encoder::new(sender.call, stream);
     let mut decoder = Decoder::new(stream.is_bidirectional);
     let connected = json!({ "event": "connected", "protocol": "Call", "version": "1.0.0" });
-    write(socket, vec![connected, encoder.start(stream)]).await?;
+    let mut unsent = texts([connected, encoder.start(stream)]);
+    let mut pings = interval(PING_INTERVAL);
+    pings.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    // A server that has never responded to a ping is not frozen for ignoring one. Pings are counted, and
+    // not timed, so that a pause of this node is not held against the server.
+    let mut ignored_pings: Option<u32> = None;
     loop {
+        if let Err(end) = write(socket, std::mem::take(&mut unsent)).await {
+            return end;
+        }
         tokio::select! {
             message = inbox.recv() => {
-                let Some(message) = message else { return Ok(CloseCode::Away) };
+                let Some(message) = message else { return End::Ours(CloseCode::Away) };
                 let is_last = message == ToSource::Stop;
-                write(socket, encoder.encode(message, began.elapsed())).await?;
+                unsent = texts(encoder.encode(message, began.elapsed()));
                 if is_last {
-                    return Ok(CloseCode::Normal);
+                    let _broken = write(socket, unsent).await;
+                    return End::Ours(CloseCode::Normal);
                 }
             }
+            _ = pings.tick() => {
+                if ignored_pings >= Some(MAX_IGNORED_PINGS) {
+                    return End::Died(FROZEN.to_owned());
+                }
+                ignored_pings = ignored_pings.map(|ignored| ignored + 1);
+                unsent.push(Message::Ping(Bytes::new()));
+            }
             message = socket.next() => {
-                let message = message.transpose().map_err(failed)?;
-                let Some(message) = message.filter(|message| !message.is_close()) else {
-                    return Err(None);
+                let message = match message {
+                    Some(Ok(Message::Close(frame))) => return closed(frame.as_ref()),
+                    Some(Ok(message)) => message,
+                    Some(Err(error)) => return failed(&error),
+                    None => return End::Theirs(None),
                 };
-                for decoded in decoder.decode(&message, began.elapsed())? {
+                ignored_pings = (message.is_pong() || ignored_pings.is_some()).then_some(0);
+                let decoded = match decoder.decode(&message, began.elapsed()) {
+                    Ok(decoded) => decoded,
+                    Err(cause) => return End::Theirs(Some(cause)),
+                };
+                for decoded in decoded {
                     sender.send(decoded).await;
                 }
                 // The task that serves all calls of the worker has just been woken on this thread, and
@@ -212,18 +266,57 @@ async fn exchange(
     }
 }
 
-async fn write(socket: &mut Socket, messages: Vec<Value>) -> Result<(), String> {
+fn texts(messages: impl IntoIterator<Item = Value>) -> Vec<Message> {
+    messages.into_iter().map(|message| Message::text(message.to_string())).collect()
+}
+
+async fn write(socket: &mut Socket, messages: Vec<Message>) -> Result<(), End> {
+    if messages.is_empty() {
+        return Ok(());
+    }
     let send = async {
         for message in messages {
-            socket.feed(Message::text(message.to_string())).await?;
+            socket.feed(message).await?;
         }
         socket.flush().await
     };
-    timeout(WRITE_TIMEOUT, send).await.map_err(|_| STALLED)?.map_err(failed)
+    let error = match timeout(WRITE_TIMEOUT, send).await {
+        Ok(Ok(())) => return Ok(()),
+        Ok(Err(error)) => error,
+        Err(_) => return Err(End::Died(STALLED.to_owned())),
+    };
+    // A server that closes the connection right after its close frame has not died.
+    while let Some(Some(Ok(message))) = socket.next().now_or_never() {
+        if let Message::Close(frame) = message {
+            return Err(closed(frame.as_ref()));
+        }
+    }
+    Err(failed(&error))
 }
 
-fn failed(error: tungstenite::Error) -> String {
-    format!("the WebSocket failed: {error}")
+/// A framework closes with one of these codes when its handler has crashed, or when it restarts.
+fn closed(frame: Option<&CloseFrame>) -> End {
+    match frame.map(|frame| frame.code) {
+        Some(code @ (CloseCode::Error | CloseCode::Restart)) => {
+            End::Died(format!("the WebSocket server closed with the code {code}"))
+        }
+        _ => End::Theirs(None),
+    }
+}
+
+fn failed(error: &tungstenite::Error) -> End {
+    let cause = format!("the WebSocket failed: {error}");
+    match error {
+        // That is the error of `Metered`.
+        tungstenite::Error::Io(error) if error.kind() == io::ErrorKind::Other => {
+            End::Theirs(Some(cause))
+        }
+        tungstenite::Error::Io(_)
+        | tungstenite::Error::Protocol(ProtocolError::ResetWithoutClosingHandshake) => {
+            End::Died(cause)
+        }
+        _ => End::Theirs(Some(cause)),
+    }
 }
 
 /// Writes the messages of one connection.
@@ -387,6 +480,17 @@ impl Decoder {
 }
 
 const SIGNATURE: &str = "X-Twilio-Signature";
+
+/// The custom parameter that names the server to try when the first has failed.
+const FALLBACK_URL: &str = "fallbackUrl";
+
+/// A call may be what crashes the servers.
+const MAX_REOPENINGS: usize = 2;
+
+const FROZEN: &str = "the WebSocket server has stopped responding";
+const PING_INTERVAL: Duration = Duration::from_secs(1);
+/// An agent may stop reading for some seconds while it waits for its model.
+const MAX_IGNORED_PINGS: u32 = 7;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const FIRST_RETRY_AFTER: Duration = Duration::from_millis(250);
