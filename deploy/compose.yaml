@@ -21,8 +21,8 @@ x-holdline: &holdline
 x-node: &node
   <<: *holdline
   restart: unless-stopped
-  # On SIGTERM, a node moves its calls away before it exits.
-  stop_grace_period: 40s
+  # On SIGTERM, a node waits for its streams and moves its calls away before it exits.
+  stop_grace_period: 160s
 
 x-settings: &settings
   HOLDLINE_NODE_DATA_DIR: /var/lib/holdline
@@ -84,7 +84,7 @@ services:
 
   carrier:
     <<: *sipp
-    command: -sf carrier.xml -i 172.30.60.22 -p 5060 -nostdin -f 10 -m ${CALLS:-1000000000}
+    command: -sf carrier.xml -i 172.30.60.22 -p 5060 -nostdin -aa -f 10 -m ${CALLS:-1000000000}
     networks: {default: {ipv4_address: 172.30.60.22}}
 
   caller:

@@ -66,7 +66,7 @@ have_moved() {
 place_calls() {
     batch=$((batch + 1))
     { echo SEQUENTIAL && for target; do echo "$target;$target"; done; } >"$work/nodes.csv"
-    local sipp=("${lan[@]}" sipp -nostdin -m "$calls" -trace_err)
+    local sipp=("${lan[@]}" sipp -aa -nostdin -m "$calls" -trace_err)
     "${sipp[@]}" -sf deploy/compose/carrier.xml -i 10.77.0.22 -p "51$batch" -error_file "$work/carrier.errors" \
         >"$work/carrier.log" 2>&1 &
     carrier=$!

@@ -268,6 +268,17 @@ pub struct MenuFact {
     pub keys: String,
 }
 
+/// `:rescue`: the server of a call was killed.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RescueFact {
+    pub number: String,
+    /// The call's dialogs at the other server before the caller hung up, and long after that.
+    pub connected: usize,
+    pub left_open: usize,
+    /// Whether the caller had received a BYE.
+    pub is_hung_up: bool,
+}
+
 /// The tenants of the `recordings` workload.
 pub const CONFERRING_TENANTS: [&str; 2] = ["red", "blue"];
 

@@ -26,6 +26,7 @@ pub mod phone;
 pub mod reconcile;
 pub mod relay;
 pub mod sipp;
+pub mod sockets;
 pub mod stage;
 pub mod ua;
 pub mod webhook;

@@ -3,13 +3,15 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::time::Instant;
+
+use crate::sockets::udp_sockets;
 
 /// How long SIPp may take to bind its socket.
 const START_LIMIT: Duration = Duration::from_secs(20);
@@ -176,7 +178,8 @@ impl SippPlan {
         ] {
             command.args([key.to_owned(), value]);
         }
-        command.args(["-nostdin", "-trace_stat", "-trace_err", "-trace_rtt"]);
+        // With `-aa`, it responds to the OPTIONS that a peer with calls is sent.
+        command.args(["-aa", "-nostdin", "-trace_stat", "-trace_err", "-trace_rtt"]);
         if self.lenient {
             command.args(["-default_behaviors", "all,-abortunexp"]);
         }
@@ -201,16 +204,8 @@ impl SippPlan {
 impl Sipp {
     /// Waits until SIPp has bound `local`, or has exited. An earlier call would be refused by ICMP.
     fn wait_bound(&mut self, local: SocketAddr) -> Result<(), SippError> {
-        let (table, octets) = match local.ip() {
-            IpAddr::V4(ip) => ("udp", ip.octets().to_vec()),
-            IpAddr::V6(ip) => ("udp6", ip.octets().to_vec()),
-        };
-        let words = octets.as_chunks().0.iter().map(|word| u32::from_ne_bytes(*word));
-        let ip = words.map(|word| format!("{word:08X}")).collect::<Vec<_>>().concat();
-        let entry = format!(": {ip}:{:04X} ", local.port());
-        let table = format!("/proc/{}/net/{table}", self.pid());
         while self.child.try_wait().map_err(SippError::Process)?.is_none()
-            && !fs::read_to_string(&table).is_ok_and(|sockets| sockets.contains(&entry))
+            && !udp_sockets(self.pid()).is_ok_and(|sockets| sockets.contains(&local))
         {
             if self.started.into_std().elapsed() > START_LIMIT {
                 return Err(SippError::Process(io::Error::other(format!("{local} is not bound"))));

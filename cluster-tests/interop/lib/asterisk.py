@@ -1,4 +1,4 @@
-"""Asterisk as a PBX that registers. `.ci/asterisk` unpacks it, and it runs from there on its own libraries."""
+"""Asterisk as a PBX that registers, and as a server of a farm. `.ci/asterisk` unpacks it, and it runs from there on its own libraries."""
 import glob
 import os
 import time
@@ -7,7 +7,7 @@ from pathlib import Path
 from rtp import target
 from stacks import HERE, Program, wait
 
-ROOT = os.path.abspath(os.path.join(os.environ.get("CARGO_TARGET_DIR", f"{HERE}/../../../target"), "asterisk"))
+ROOTS = os.path.abspath(os.path.join(os.environ.get("CARGO_TARGET_DIR", f"{HERE}/../../../target"), "asterisk"))
 # The numbers of the PBX, as a pattern of the number table.
 NUMBERS = "+49695551XX"
 # An outside caller, and a number that is routed to a carrier.
@@ -19,14 +19,16 @@ class Asterisk(Program):
 
     `dialplan` maps each of its numbers to a list of applications. The switch is the endpoint `holdline`.
     """
+    suite = "bullseye"
 
-    def __init__(self, t, dialplan):
-        assert os.path.exists(f"{ROOT}/usr/sbin/asterisk"), f"Asterisk is not in {ROOT}: run .ci/asterisk"
-        self.host, self.node, self.account, self.dialplan = t.ips["b"], t.node, t.user("b"), dialplan
-        super().__init__(t, "asterisk", 5060, "udp")
+    def __init__(self, t, dialplan, peer="b"):
+        self.root = f"{ROOTS}/{self.suite}"
+        assert os.path.exists(f"{self.root}/usr/sbin/asterisk"), f"Asterisk is not in {self.root}: run .ci/asterisk {self.suite}"
+        self.host, self.node, self.account, self.dialplan = t.ips[peer], t.node, t.user(peer), dialplan
+        super().__init__(t, f"asterisk-{peer}", 5060, "udp")
         assert wait(lambda: self.has_logged("Asterisk Ready"), 60), f"Asterisk does not start: see {os.path.basename(self.log)}"
 
-    def launch(self):
+    def write_peers(self):
         user, domain, password = self.account
         # No name server knows the domain, so the node is named as a proxy. The endpoint names its transport so that
         # RTP has the same source address as SIP, which it would not on loopback.
@@ -71,6 +73,9 @@ type = identify
 endpoint = holdline
 match = {self.node}
 """)
+
+    def launch(self):
+        self.write_peers()
         steps = (f"exten => {number},{priority},{application}\n"
                  for number, applications in self.dialplan.items() for priority, application in enumerate(applications, 1))
         self.write("extensions.conf", "[incoming]\n" + "".join(steps))
@@ -78,13 +83,37 @@ match = {self.node}
         self.write("logger.conf", "[logfiles]\nconsole = error,warning,notice,verbose\n")
         # The paths are relative because that of its control socket must be short.
         own = "".join(f"ast{name}dir = .\n" for name in ("etc", "varlib", "db", "key", "spool", "run", "log"))
-        self.write("asterisk.conf", f"[directories]\n{own}astmoddir = {ROOT}/usr/lib/asterisk/modules\nastdatadir = {ROOT}/usr/share/asterisk\n")
-        loader = glob.glob(f"{ROOT}/lib/*/ld-*.so")[0]
-        libraries = ":".join([*glob.glob(f"{ROOT}/lib/*-linux-*"), *glob.glob(f"{ROOT}/usr/lib/*-linux-*"), f"{ROOT}/usr/lib"])
-        return self.spawn(loader, "--library-path", libraries, f"{ROOT}/usr/sbin/asterisk", "-fnvvv", "-C", f"{self.directory}/asterisk.conf")
+        root = self.root
+        [modules] = glob.glob(f"{root}/usr/lib/asterisk/modules") + glob.glob(f"{root}/usr/lib/*/asterisk/modules")
+        self.write("asterisk.conf", f"[directories]\n{own}astmoddir = {modules}\nastdatadir = {root}/usr/share/asterisk\n")
+        directories = [*glob.glob(f"{root}/lib/*-linux-*"), *glob.glob(f"{root}/usr/lib/*-linux-*"), f"{root}/usr/lib"]
+        loader = next(path for directory in directories for path in glob.glob(f"{directory}/ld-linux*"))
+        return self.spawn(loader, "--library-path", ":".join(directories), f"{root}/usr/sbin/asterisk", "-fnvvv", "-C", f"{self.directory}/asterisk.conf")
 
     def has_logged(self, text):
         return text in Path(self.log).read_text(errors="replace")
+
+
+class Server(Asterisk):
+    """Asterisk 22 with the settings of docs/how-to/front-a-server-farm.md."""
+    suite = "sid"
+
+    def write_peers(self):
+        self.write("pjsip.conf", f"""[udp]
+type = transport
+bind = {self.host}:{self.port}
+
+[holdline]
+type = endpoint
+transport = udp
+context = incoming
+allow = alaw,ulaw
+
+[holdline]
+type = identify
+endpoint = holdline
+match = {self.node}/24
+""")
 
 
 def connect(t, dialplan):

@@ -36,7 +36,7 @@ END
 }
 # Starts a call that the caller ends. Either side fails on any other request, such as a re-INVITE.
 start_call() { # address, milliseconds
-    local options=(-p 5060 -m 1 -nostdin -timeout 90 -timeout_error)
+    local options=(-aa -p 5060 -m 1 -nostdin -timeout 90 -timeout_error)
     inside callee sipp -sn uas -i $callee "${options[@]}" -trace_msg -message_file "$work/callee.messages" \
         >"$work/callee.log" 2>&1 &
     callee_pid=$!

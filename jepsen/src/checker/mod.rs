@@ -26,6 +26,7 @@ mod media;
 mod menus;
 mod one_owner;
 mod recordings;
+mod rescue;
 mod resources;
 mod restored;
 mod sinks;
@@ -121,7 +122,7 @@ pub struct Checker {
 }
 
 /// All checkers, in report order.
-pub const ALL: [Checker; 27] = [
+pub const ALL: [Checker; 28] = [
     effect::CHECKER,
     harm::HARM,
     harm::PROTOCOL,
@@ -146,6 +147,7 @@ pub const ALL: [Checker; 27] = [
     api_calls::CHECKER,
     events::CHECKER,
     menus::CHECKER,
+    rescue::CHECKER,
     recordings::CHECKER,
     ledger::CHECKER,
     isolation::CHECKER,

@@ -32,7 +32,7 @@ use crate::fact::{Aborted, Converged};
 use crate::fault::Severity;
 use crate::history::{History, Recorder};
 use crate::workload::{
-    ADMINISTRATORS, ApiCalls, Calls, Hostile, Ingress, Kind, Menus, Operations, PREPAID,
+    ADMINISTRATORS, ApiCalls, Calls, Farm, Hostile, Ingress, Kind, Menus, Operations, PREPAID,
     ProbeWorkload, Recordings, Registers, Stores, administer, consume, final_balances,
     final_states, limit, make_prepaid, pay, place_lasting_calls, record_media_legs, resources,
     run_alarms, sample_media, spend, storm, watch_balance, watch_health,
@@ -200,6 +200,9 @@ impl<'a> Run<'a> {
         let mut lasting = JoinSet::new();
         if self.plan.needs().contains(&Needs::MoreAgents) {
             lasting = place_lasting_calls(&self.world, &self.calls, &mut self.rng, &is_ending)?;
+        }
+        if self.plan.workload == Workload::Rescue {
+            lasting.spawn(Farm::start(&self.world).await?.run(self.addresses(), is_ending.clone()));
         }
         for number in (1..=ADMINISTRATORS).filter(|_| self.plan.workload == Workload::Configuration)
         {
@@ -410,7 +413,7 @@ impl<'a> Run<'a> {
         let is_busy = |agent: &Agent| agent.ledger().entries().iter().any(|call| !call.over);
         let Agents { caller, callee, .. } = &*self.world.agents;
         let has_own_calls = || match self.plan.workload {
-            Workload::Balance | Workload::Menus => is_busy(caller),
+            Workload::Balance | Workload::Menus | Workload::Rescue => is_busy(caller),
             Workload::ApiCalls | Workload::Events | Workload::All => {
                 is_busy(caller) || is_busy(callee)
             }

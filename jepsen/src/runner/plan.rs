@@ -52,6 +52,8 @@ pub enum Workload {
     Menus,
     /// As `media`, with two tenants that hold recorded conferences of the same name.
     Recordings,
+    /// Calls, and calls to a group of servers that keep being killed.
+    Rescue,
     /// Calls, and a prepaid customer that tries to run up charges at a carrier that no CDR shows.
     Hostile,
     /// `limits`, `balance`, `sinks`, `events`, `menus` and `recordings` at once, with media streams,
@@ -95,6 +97,7 @@ impl Workload {
             Self::Media => &["media"],
             Self::Menus => &["menus"],
             Self::Recordings => &["recordings"],
+            Self::Rescue => &["rescue"],
             Self::ApiCalls => &["api-calls"],
             Self::Events => &["events"],
             Self::Hostile => &["balance", "ledger", "isolation"],

@@ -1,10 +1,8 @@
 //! The media workload: records the relay addresses in the parties' SDP, and the relays' sockets.
 
-use std::io::ErrorKind;
-use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
-use std::{fs, io};
 
+use holdline_cluster_tests::sockets::udp_sockets;
 use holdline_cluster_tests::ua::{Entry, Kind, UaMethod, Way};
 use tokio::time::Instant;
 
@@ -32,7 +30,9 @@ pub async fn sample_media(world: &World, is_final: bool) -> anyhow::Result<()> {
             let sessions = metrics.has(SESSIONS).then(|| metrics.sum(SESSIONS, &[]) as u64);
             let mut bound = Vec::new();
             for worker in process.relay_pids() {
-                bound.extend(udp_sockets(worker)?);
+                bound.extend(
+                    udp_sockets(worker)?.iter().filter(|at| at.is_ipv4()).map(ToString::to_string),
+                );
             }
             let holds = world.cluster.sip(node).ip().to_string();
             relays.push(RelaySockets { node, holds, bound, sessions });
@@ -82,40 +82,4 @@ fn legs(world: &World) -> Vec<MediaLeg> {
         }))
     };
     callers.entries().iter().filter_map(legs_of).flatten().collect()
-}
-
-/// Returns the local addresses of a process's IPv4 UDP sockets.
-fn udp_sockets(pid: u32) -> io::Result<Vec<String>> {
-    let mut files = Vec::new();
-    for descriptor in fs::read_dir(format!("/proc/{pid}/fd"))? {
-        match fs::read_link(descriptor?.path()) {
-            // It has been closed meanwhile.
-            Err(error) if error.kind() == ErrorKind::NotFound => {}
-            file => files.push(file?),
-        }
-    }
-    let parse = |line: &str| {
-        let columns: Vec<&str> = line.split_whitespace().collect();
-        let (ip, port) = columns.get(1)?.split_once(':')?;
-        let ip = Ipv4Addr::from(u32::from_str_radix(ip, 16).ok()?.to_ne_bytes());
-        let address = SocketAddr::from((ip, u16::from_str_radix(port, 16).ok()?));
-        files.contains(&format!("socket:[{}]", columns.get(9)?).into()).then(|| address.to_string())
-    };
-    let table = fs::read_to_string(format!("/proc/{pid}/net/udp"))?;
-    Ok(table.lines().filter_map(parse).collect())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn lists_the_sockets_of_a_process() {
-        let socket = std::net::UdpSocket::bind("127.0.0.2:0").unwrap();
-        let address = socket.local_addr().unwrap().to_string();
-        assert!(udp_sockets(std::process::id()).unwrap().contains(&address));
-        drop(socket);
-        assert!(!udp_sockets(std::process::id()).unwrap().contains(&address));
-        assert_eq!(udp_sockets(0).unwrap_err().kind(), ErrorKind::NotFound);
-    }
 }

@@ -16,6 +16,7 @@ mod menus;
 mod operations;
 mod probe;
 mod recordings;
+mod rescue;
 mod sinks;
 mod sites;
 
@@ -38,5 +39,6 @@ pub use probe::{
     wait_for_tombstones_to_expire,
 };
 pub use recordings::Recordings;
+pub use rescue::Farm;
 pub use sinks::Stores;
 pub use sites::{Dialer, ping, watch_cdrs, watch_readiness};

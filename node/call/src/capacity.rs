@@ -52,6 +52,8 @@ pub struct CallCapacity {
     originators: Mutex<BTreeMap<Originator, Usage>>,
     pub(crate) relocations: TrunkPacer,
     pub(crate) stranded_probes: TrunkPacer,
+    pub(crate) questions: TrunkPacer,
+    pub(crate) rescues: TrunkPacer,
 }
 
 /// The user, trunk or tenant that placed a call.

@@ -18,6 +18,9 @@ use crate::{CallCapacity, CallOptions, EmergencyRate, TenantQuota, TenantQuotas}
 /// go on for as long as their calls.
 const MAX_STRANDED_PROBE_RATE: NonZeroU32 = NonZeroU32::new(100).expect("it is not zero");
 
+/// The most calls per second that a node takes from a dead trunk to the other members of its group.
+const MAX_RESCUE_RATE: NonZeroU32 = NonZeroU32::new(200).expect("it is not zero");
+
 /// What an engine must know of the node's media relay.
 #[derive(Clone, Debug)]
 pub struct MediaRelay {
@@ -60,6 +63,7 @@ pub(crate) struct Environment {
     /// When that lapse began, if the engine had slots then.
     pub(crate) lapsed_at: Option<Millis>,
     pub(crate) gaps: crate::gaps::Gaps,
+    pub(crate) peers: crate::peers::Peers,
     /// The cluster's format, which decides what may be proposed.
     pub(crate) format: Format,
 }
@@ -89,6 +93,7 @@ impl Environment {
             resumed_at: Millis::default(),
             lapsed_at: None,
             gaps: crate::gaps::Gaps::default(),
+            peers: crate::peers::Peers::default(),
             format: Format::V2,
         }
     }
@@ -136,6 +141,16 @@ impl Environment {
     pub(crate) fn reserve_stranded_probe(&self, now: Millis, trunk: &Name) -> Millis {
         let rate = self.relocation_rate(trunk).min(MAX_STRANDED_PROBE_RATE);
         self.capacity.stranded_probes.reserve(now, trunk, rate)
+    }
+
+    /// Reserves the time at which a party at `trunk` may be asked whether it is still there.
+    pub(crate) fn reserve_question(&self, now: Millis, trunk: &Name) -> Millis {
+        self.capacity.questions.reserve(now, trunk, self.relocation_rate(trunk))
+    }
+
+    /// Reserves the time at which a call to `trunk` may be rescued.
+    pub(crate) fn reserve_rescue(&self, now: Millis, trunk: &Name) -> Millis {
+        self.capacity.rescues.reserve(now, trunk, self.relocation_rate(trunk).min(MAX_RESCUE_RATE))
     }
 
     fn relocation_rate(&self, trunk: &Name) -> NonZeroU32 {

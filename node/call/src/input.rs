@@ -28,9 +28,9 @@ pub enum Input {
     Malformed { flow: Flow, error: ParseError },
     /// A request could not be sent, because its connection could not be opened.
     Unsent { message: Message },
-    /// An ICMP error reported that the destination of an INVITE is unreachable.
+    /// An ICMP error reported that the destination of an INVITE or OPTIONS is unreachable.
     Unreachable {
-        /// The Via branch of the INVITE.
+        /// The Via branch of the request.
         branch: String,
     },
     /// The outcome of an [`crate::Output::Propose`] or [`crate::Output::Standalone`].
@@ -75,6 +75,8 @@ pub enum Input {
     HangUp { call: CallId },
     /// The relay has received no packet of a call for its media timeout.
     MediaTimedOut { call: CallId },
+    /// A leg of a relayed call has stopped sending audio.
+    Silence { call: CallId, silence: holdline_model::media::Silence },
     /// The relay has received a digit that must be sent by INFO.
     Digit { call: CallId, digit: holdline_model::media::Digit },
     /// The relay has committed an audio event of a call, which the directory's media state now has.

@@ -41,6 +41,7 @@ mod options;
 mod output;
 mod overloads;
 mod pacer;
+mod peers;
 mod quota;
 mod recording;
 mod referral;

@@ -5,7 +5,7 @@ use std::hash::{BuildHasher as _, RandomState};
 use std::net::SocketAddr;
 use std::sync::LazyLock;
 
-use holdline_model::{CallRecord, Flow, LegId, Name, Phase, Side};
+use holdline_model::{CallRecord, Flow, LegId, LegState, Millis, Name, Phase, Side};
 use holdline_sip::message::Message;
 use serde::{Deserialize, Serialize};
 
@@ -16,6 +16,36 @@ pub(crate) struct Listing {
     pub(crate) has_inbound_leg: bool,
     /// The trunk of the [`counted_leg`].
     pub(crate) trunk: Option<Name>,
+    pub(crate) peers: CallPeers,
+}
+
+/// The peers that are watched for a call.
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct CallPeers {
+    pub(crate) answered_at: Millis,
+    /// The [`peer_of`] each end, and its trunk.
+    pub(crate) ends: [Option<(Flow, Name)>; 2],
+}
+
+impl CallPeers {
+    pub(crate) fn of(record: &CallRecord) -> Self {
+        let peer = |leg: LegId| Some((peer_of(record, leg)?, record.trunk_of(leg)?.clone()));
+        Self {
+            answered_at: record.answer.as_ref().map(|answer| answer.at).unwrap_or_default(),
+            ends: record.ends.map(|end| peer(end?)),
+        }
+    }
+}
+
+/// Returns the flow by which the peer of an established call's leg is watched. The other end of a link is
+/// no peer, and an emergency call is left to its emergency service.
+pub(crate) fn peer_of(record: &CallRecord, leg: LegId) -> Option<Flow> {
+    if record.phase != Phase::Confirmed || record.admission.demand.is_emergency {
+        return None;
+    }
+    let flow =
+        record.leg(leg).filter(|leg| leg.state == LegState::Connected)?.dialog.as_ref()?.flow;
+    (flow.peer != flow.local).then(|| crate::peers::key(flow))
 }
 
 impl Listing {
@@ -27,6 +57,7 @@ impl Listing {
             invite: InviteKey::new(local, &admission.call_id, &admission.from_tag, admission.cseq),
             has_inbound_leg: record.leg(LegId::Inbound).is_some(),
             trunk: target.map(|target| target.trunk.clone()),
+            peers: CallPeers::of(record),
         }
     }
 }

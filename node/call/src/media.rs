@@ -422,7 +422,10 @@ impl Planner<'_> {
             || any(|policy| !policy.codecs.is_empty())
             || record.sounds().is_some_and(CallSounds::needs_relay)
             || (policies[1].needs_offer && Sdp::in_message(&record.invite).is_empty())
-            || record.target(dialed).is_some_and(|target| target.is_reoffered)
+            || record.target(dialed).is_some_and(|target| {
+                // The relay notices the death of a server sooner, and plays to the caller meanwhile.
+                target.is_reoffered || self.env.routing.rescues(&target.trunk)
+            })
             || flows.into_iter().any(is_browser)
             || one.is_ipv4() != other.is_ipv4()
             || (is_private(one) != is_private(other) && !one.is_loopback() && !other.is_loopback())

@@ -40,6 +40,8 @@ pub struct CallOptions {
     pub max_call_duration: Option<Duration>,
     /// How long a relayed call may be without packets, or `None` for no limit.
     pub media_timeout: Option<Duration>,
+    /// The time between the probes of a peer that has calls. Zero leaves dead parties unnoticed.
+    pub peer_probe_interval: Duration,
     /// The time between the interim records of a call, or `None` for none.
     pub interim_interval: Option<Duration>,
     /// How long to wait for a target's first response before failing over. The last target is given
@@ -85,6 +87,7 @@ impl Default for CallOptions {
             answer_timeout: Duration::from_secs(180),
             max_call_duration: Some(Duration::from_secs(4 * 3600)),
             media_timeout: Some(Duration::from_secs(60)),
+            peer_probe_interval: Duration::from_secs(10),
             interim_interval: Some(Duration::from_secs(3600)),
             target_timeout: Duration::from_secs(4),
             progress_timeout: Duration::from_secs(10),

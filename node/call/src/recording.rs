@@ -69,7 +69,8 @@ pub(crate) fn of_party(
     record: &CallRecord,
     party: &Dial,
 ) -> Vec<PlannedRecording> {
-    if !routing.has_recording() {
+    // The recordings of a dead server go on with its replacement.
+    if !routing.has_recording() || party.is_rescue() {
         return Vec::new();
     }
     let demand = &record.admission.demand;

@@ -26,6 +26,7 @@ mod rtcp;
 mod rtp;
 mod secure;
 mod session;
+mod silence;
 mod table;
 #[cfg(test)]
 mod tests;

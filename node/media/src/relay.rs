@@ -88,7 +88,7 @@ impl Relay {
         }
         let entry = self.sessions.entry(call).or_insert_with(|| {
             Box::new(Entry {
-                session: ActiveSession::new(&session),
+                session: ActiveSession::new(now, &session),
                 sockets: Vec::new(),
                 timer: None,
             })

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use holdline_types::audio::{AudioPacket, Pressed};
 use holdline_types::media::{
     Codec, Digit, EndpointId, MediaQuality, MediaReport, Observed, Payload, Security, Session,
-    StreamKind,
+    Silence, StreamKind,
 };
 use holdline_types::{CallId, LegId};
 
@@ -18,6 +18,7 @@ use crate::protocol::LATE_AFTER;
 use crate::quality::Meter;
 use crate::rtcp::{self, Rewriter};
 use crate::rtp::{Header, Protocol};
+use crate::silence::SilenceWatch;
 use crate::tunnel::{self, ActiveTunnel, Tunneled};
 
 const FIRST_QUALITY: Duration = Duration::from_secs(1);
@@ -35,6 +36,7 @@ pub(crate) struct ActiveSession {
     last_digit: Option<u32>,
     /// When the latest packet of each leg arrived.
     arrivals: Vec<(LegId, Instant)>,
+    silences: Vec<(LegId, SilenceWatch)>,
     /// The limit on silence, and when it began to apply.
     timeout: Option<(Duration, Instant)>,
     /// See [`Session::watched`].
@@ -69,8 +71,9 @@ fn listener<'a>(
 
 impl ActiveSession {
     /// Returns a session without endpoints, which must then be updated.
-    pub(crate) fn new(session: &Session) -> Self {
+    pub(crate) fn new(now: Instant, session: &Session) -> Self {
         let totals = session.learned.quality.iter();
+        let senders = totals.clone().filter(|(_, totals)| totals.packets > 0);
         Self {
             call: session.call,
             moves: session.moves,
@@ -78,6 +81,7 @@ impl ActiveSession {
             meters: totals.map(|(leg, totals)| (*leg, Meter::resume(*totals))).collect(),
             last_digit: session.digits.iter().map(|digit| digit.number).max(),
             arrivals: Vec::new(),
+            silences: senders.map(|(leg, _)| (*leg, SilenceWatch::resumed(now))).collect(),
             timeout: None,
             watched: Vec::new(),
             timeout_reported: None,
@@ -101,6 +105,8 @@ impl ActiveSession {
             self.arrivals
                 .retain(|(leg, _)| session.endpoints.iter().any(|endpoint| endpoint.leg == *leg));
         }
+        self.silences
+            .retain(|(leg, _)| session.endpoints.iter().any(|endpoint| endpoint.leg == *leg));
         let in_use = session.endpoints.iter().filter(|config| config.security != Security::Blocked);
         let video = in_use.filter(|config| config.kind == StreamKind::OtherRtp);
         let video_legs: Vec<LegId> = video.map(|config| config.leg).collect();
@@ -119,6 +125,9 @@ impl ActiveSession {
             }
             if !self.meters.iter().any(|meter| meter.0 == config.leg) {
                 self.meters.push((config.leg, Meter::default()));
+            }
+            if !self.silences.iter().any(|(leg, _)| *leg == config.leg) {
+                self.silences.push((config.leg, SilenceWatch::new()));
             }
             let video_streams = video_legs.iter().filter(|leg| **leg == config.leg).count();
             endpoint.update(cx, config, &session.learned, excluded);
@@ -374,6 +383,11 @@ impl ActiveSession {
         }
         let from = &self.endpoints[index];
         let Some(meter) = meter(&mut self.meters, from) else { return };
+        if matches!(media, Media::Rtp { .. } | Media::Unlisted(_))
+            && let Some((_, watch)) = self.silences.iter_mut().find(|(id, _)| *id == leg)
+        {
+            cx.needs_tick |= watch.heard(now);
+        }
         if cx.waited > LATE_AFTER && matches!(media, Media::Rtp { .. }) {
             meter.count_late();
         }
@@ -417,6 +431,23 @@ impl ActiveSession {
         Some(self.timeout_reported.map_or(expiry, |reported| expiry.max(reported + TIMEOUT_REPEAT)))
     }
 
+    /// Adds the legs that have fallen silent although they may send. During a move, the other relay may
+    /// have their packets.
+    fn observe_silences(&mut self, now: Instant, observed: &mut Vec<Observed>) {
+        for (leg, watch) in &mut self.silences {
+            let Some(idle) = watch.take_due(now) else { continue };
+            let may_send = self.endpoints.iter().map(|endpoint| &endpoint.config).any(|config| {
+                config.leg == *leg && config.kind == StreamKind::Audio && config.direction.sends
+            });
+            let meter = self.meters.iter().find(|(id, _)| id == leg);
+            if let Some((_, meter)) = meter.filter(|_| may_send && self.tunnel.is_none()) {
+                let idle_ms = idle.as_millis().try_into().unwrap_or(u32::MAX);
+                let packets = meter.totals().packets;
+                observed.push(Observed::Silence(Silence { leg: *leg, idle_ms, packets }));
+            }
+        }
+    }
+
     /// Does what is due, and returns the time of the next timer.
     pub(crate) fn tick(&mut self, cx: &mut Context) -> Option<Instant> {
         let now = cx.now;
@@ -434,8 +465,13 @@ impl ActiveSession {
             self.timeout_reported = Some(now);
             observed.push(Observed::TimedOut { idle_ms });
         }
+        self.observe_silences(now, &mut observed);
         observed.into_iter().for_each(|observation| self.report(cx, observation));
         let status_due = self.tunnel.as_mut().map(|tunnel| tunnel.tick(cx));
-        [next, status_due, self.quality_due, self.timeout_due()].into_iter().flatten().min()
+        let silence_due = self.silences.iter().filter_map(|(_, watch)| watch.due()).min();
+        [next, status_due, self.quality_due, self.timeout_due(), silence_due]
+            .into_iter()
+            .flatten()
+            .min()
     }
 }

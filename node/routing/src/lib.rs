@@ -33,10 +33,11 @@ pub use routing::{AccountHeader, ApplicationRoute, TrunkAccount};
 pub use routing::{Announcements, DocumentAnnouncements, Occasion, TenantAnnouncements};
 pub use routing::{Author, for_to_header, relayed_parameters, with_user_phone};
 pub use routing::{
-    Cidr, Destination, DialogKeepalive, EMERGENCY_NUMBERS, GroupMember, HashOver, InboundCall,
-    InvalidCidr, PeerSecret, Policy, RedirectPolicy, Route, Routing, RoutingError, ScreenedCall,
-    Selector, Trunk, TrunkAuth, TrunkChoice, TrunkCredentials, TrunkGroup, TrunkPolicy, TrunkProxy,
-    TrunkRequest, TrunkSecret, Trust, WhenDown, is_number, plain, with_number,
+    Cidr, Destination, DialogKeepalive, Drained, EMERGENCY_NUMBERS, GroupMember, HashOver,
+    InboundCall, InvalidCidr, PeerSecret, Policy, RedirectPolicy, Route, Routing, RoutingError,
+    ScreenedCall, Selector, Trunk, TrunkAuth, TrunkChoice, TrunkCredentials, TrunkGroup,
+    TrunkPolicy, TrunkProxy, TrunkRequest, TrunkSecret, Trust, WhenDown, is_number, plain,
+    with_number,
 };
 pub use routing::{DiversionPolicy, ReferPolicy, TrunkRole};
 pub use routing::{DocumentRecording, RecordingMode, RecordingPolicy, TenantRecording};
@@ -58,4 +59,5 @@ pub use trunks::{
     BreakerOptions, CallOutcome, ClusterReports, InvalidReport, InviteOutcome, ProbeId,
     ProbeOptions, Reachability, Tracking, TrunkEvent, TrunkHealth, TrunkInput, TrunkOptions,
     TrunkOutput, TrunkReport, TrunkState, TrunkTrials, Trunks, TrunksView, WatchedTrunk,
+    probe_request,
 };

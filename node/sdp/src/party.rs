@@ -85,7 +85,9 @@ impl Party<'_> {
         let record = self.record;
         let has_replaced = |party: &ChargedParty| {
             party.answer.is_some()
-                && (!party.is_active || party.charge.kind == TransferKind::Transfer)
+                && (!party.is_active
+                    || party.is_rescue()
+                    || party.charge.kind == TransferKind::Transfer)
         };
         let has_left_trunk = || {
             let mut earlier = record.targets.iter().take(record.attempt.into()).zip(0..);

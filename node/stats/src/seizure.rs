@@ -95,7 +95,8 @@ impl Seizure {
             seizure.quality = seizure.duration_ms.and(media).map(|media| media.callee);
         }
         // A call whose redirection we follow goes on as another record, and its caller sees one call.
-        if !(call.is_ended_locally && matches!(call.status, Some(300..=399))) {
+        let is_redirected = call.is_ended_locally && matches!(call.status, Some(300..=399));
+        if !is_redirected && cdr.details.kind != Some(TransferKind::Rescue) {
             all.push(call);
         }
         all

@@ -134,6 +134,9 @@ impl CdrTotals {
         if matches!(cdr.details.kind, Some(TransferKind::Inbound | TransferKind::Caller)) {
             return Self { side_charges: 1, ..billed };
         }
+        if cdr.details.kind == Some(TransferKind::Rescue) {
+            return billed;
+        }
         Self {
             calls: (cdr.details.kind != Some(TransferKind::Surplus)).into(),
             answered: is_answered.into(),

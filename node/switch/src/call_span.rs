@@ -24,6 +24,7 @@ pub(crate) fn enter_input(node: NodeId, input: &Input) -> Option<EnteredSpan> {
         | Input::Fetched { call, .. }
         | Input::HangUp { call }
         | Input::MediaTimedOut { call }
+        | Input::Silence { call, .. }
         | Input::Digit { call, .. }
         | Input::AudioEvent { call }
         | Input::InviteCopied { call, .. } => (call.slot, Some(*call)),

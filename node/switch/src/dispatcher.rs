@@ -29,7 +29,7 @@ use holdline_raft::{Lease, RaftHandle};
 use holdline_routing::registration_slot;
 use holdline_routing::{NoNames, ProbeId};
 use holdline_sip::message::{
-    HeaderName, Message, Method, ParseErrorKind, ReceivedRequest, Via, quoted_invite,
+    HeaderName, Message, Method, ParseErrorKind, ReceivedRequest, Via, quoted_branch,
 };
 use holdline_transport::{Datagram, Packet, StreamEvents, UnsentMessage};
 use parking_lot::Mutex;
@@ -246,10 +246,10 @@ impl Dispatcher {
         }
     }
 
-    /// Handles an ICMP error for one of our INVITEs. A forged error has no effect, because only the
-    /// INVITE's recipient knows its branch.
+    /// Handles an ICMP error for an INVITE or OPTIONS of ours. A forged error has no effect, because
+    /// only the recipient knows its branch.
     fn undelivered(&self, undelivered: &Datagram) {
-        let Some(branch) = quoted_invite(&undelivered.bytes) else { return };
+        let Some(branch) = quoted_branch(&undelivered.bytes) else { return };
         let call = CallIdentifier::from_branch(branch.as_bytes());
         if call.is_some_and(|call| call.call.slot == isolated::SLOT) {
             self.isolated.pass(Input::Unreachable { branch: branch.to_owned() });

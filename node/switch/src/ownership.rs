@@ -670,7 +670,7 @@ fn load_calls(
     Ok((calls, traced))
 }
 
-/// Notifies calls of copies of their INVITEs, of media timeouts, digits and audio events. Only the
+/// Notifies calls of copies of their INVITEs, of media timeouts, silences, digits and audio events. Only the
 /// shard that owns a call reacts.
 /// Copies and timeouts are repeated if they are missed, but a digit is lost.
 async fn notify_calls(mut applied: Subscription, shards: Vec<mpsc::Sender<ToShard>>) {
@@ -681,6 +681,9 @@ async fn notify_calls(mut applied: Subscription, shards: Vec<mpsc::Sender<ToShar
                 (call, ToShard::InviteCopied { call, copy, arrived })
             }
             Action::MediaTimedOut(call) => (call, ToShard::Engine(Input::MediaTimedOut { call })),
+            Action::Silence(call, silence) => {
+                (call, ToShard::Engine(Input::Silence { call, silence }))
+            }
             Action::AudioEvent(call) => (call, ToShard::Engine(Input::AudioEvent { call })),
             Action::Digit { call, digit } => (call, ToShard::Engine(Input::Digit { call, digit })),
             _ => continue,

@@ -247,6 +247,7 @@ pub(crate) fn trunk_event(event: &TrunkEvent, routing: &Routing) {
                 InviteOutcome::Slow => "post_dial_delay",
                 InviteOutcome::Unreachable => "unreachable",
                 InviteOutcome::AddressFailed => "address",
+                InviteOutcome::Dead => "dead",
                 InviteOutcome::Failed { .. }
                 | InviteOutcome::First { .. }
                 | InviteOutcome::Progress => "status",

@@ -25,6 +25,7 @@ pub(crate) const fn concerns_slots(action: &Action) -> bool {
         | Action::DeliveryQueued(_)
         | Action::MediaChanged(_)
         | Action::MediaTimedOut(_)
+        | Action::Silence(..)
         | Action::Digit { .. }
         | Action::AudioEvent(_)
         | Action::ConferenceChanged(_)

@@ -135,7 +135,9 @@ fn check_dial<S: LimitState>(
     record: &CallRecord,
 ) -> Result<Option<LimitRejection>, S::Error> {
     let charge = if let CallChange::Dial(dial) = &command.change {
-        dial.transfer.as_ref().and_then(|transfer| transfer.charge.as_ref())
+        let charge = dial.transfer.as_ref().and_then(|transfer| transfer.charge.as_ref());
+        // To the limits, a rescue is a failover of the same call.
+        charge.filter(|_| !dial.is_rescue())
     } else if matches!(command.change, CallChange::Attempt(_) | CallChange::Redial(_)) {
         None
     } else if let CallChange::BranchFailed(failed) = &command.change

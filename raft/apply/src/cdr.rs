@@ -78,6 +78,9 @@ impl CallEnding {
                 }
                 _ => transferred(),
             },
+            CallChange::OfferAnswered(_) if record.last_rescue().is_some() => {
+                (HangupBy::Switch, EndReason::CalleeGone.cause(408), Disposition::Answered, None)
+            }
             CallChange::Interim => {
                 (HangupBy::Switch, EndReason::StillActive.cause(200), Disposition::Answered, None)
             }
@@ -516,7 +519,7 @@ fn of_party(
             kind: Some(charge.kind),
             user: Aor::in_uri(&charge.from).filter(|_| is_by_user),
             caller_address: Some(charge.source),
-            diverted_by: Some(charge.from.clone()),
+            diverted_by: (!party.is_rescue()).then(|| charge.from.clone()),
             q850: call.details.q850,
             is_end_estimated: call.details.is_end_estimated && answered_at.is_some(),
             silent_ms: call.details.silent_ms.filter(|_| answered_at.is_some()),

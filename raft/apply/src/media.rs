@@ -98,6 +98,7 @@ fn learn(
             let action = Action::Digit { call: report.call, digit: *digit };
             actions.extend((digit.event <= MAX_EVENT).then_some(action));
         }
+        Observed::Silence(silence) => actions.push(Action::Silence(report.call, *silence)),
         // The node numbers it first.
         Observed::Pressed(_) => {}
         Observed::Audio { report: AudioReport::Event { number, event }, .. } => {

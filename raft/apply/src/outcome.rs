@@ -75,6 +75,8 @@ pub enum Action {
     MediaChanged(CallId),
     /// The relay has received no packet of this call for its timeout. The call's owner must end it.
     MediaTimedOut(CallId),
+    /// A leg of this call has stopped sending audio. The call's owner asks its peer.
+    Silence(CallId, holdline_model::media::Silence),
     /// The ring with this [`holdline_model::stream::EventRing::digest`] has a new event.
     EventRecorded(u8),
     /// The relay has received a digit that the call's owner must send by INFO.

@@ -66,9 +66,12 @@ impl ActiveCall {
         let admission = &record.admission;
         let extras = CallExtras {
             other_trunks: other_trunks(record).cloned().collect(),
-            charged: (record.charged().iter().filter(|party| party.is_active))
-                .map(|party| (party.tried.start, Self::of_party(record, party)))
-                .collect(),
+            charged: (record
+                .charged()
+                .iter()
+                .filter(|party| party.is_active && !party.is_rescue()))
+            .map(|party| (party.tried.start, Self::of_party(record, party)))
+            .collect(),
             side_payers: (record.side_charges().iter())
                 .filter(|charge| charge.pricing.rate().is_some())
                 .map(|charge| charge.tenant.clone())
@@ -182,13 +185,13 @@ impl ActiveCall {
 
 /// Returns the callee's leg, unless another party than the caller pays for it.
 fn own_callee(record: &CallRecord) -> Option<LegId> {
-    record.end_leg(Side::Callee).filter(|leg| record.charged_party(*leg).is_none())
+    record.end_leg(Side::Callee).filter(|leg| record.paying_party(*leg).is_none())
 }
 
 fn other_trunks(record: &CallRecord) -> impl Iterator<Item = &Name> {
     let callee = own_callee(record).and_then(|leg| record.trunk_of(leg));
     let legs = record.legs.iter();
-    let legs = legs.filter(|leg| !leg.is_leaving() && record.charged_party(leg.id).is_none());
+    let legs = legs.filter(|leg| !leg.is_leaving() && record.paying_party(leg.id).is_none());
     let trunks = legs.filter_map(|leg| Some(&record.target(leg.id)?.trunk));
     trunks.filter(move |trunk| Some(*trunk) != callee)
 }

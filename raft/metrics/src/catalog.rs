@@ -44,9 +44,9 @@ declare_metrics! {
         /// Legs that this node tried to move away from a lost SIP address. `outcome` is `moved`,
         /// `rejected` (the peer rejected the re-INVITE) or `unreachable` (it did not respond).
         call_relocations_total(trunk, outcome): Counter;
-        /// Transfers and forwarded calls that the switch carries out itself. `kind` is `transfer`
-        /// or `forward`. `outcome` is `rejected` or `started`, and later `completed` or `failed` for
-        /// a transfer that has started.
+        /// Transfers and forwarded calls that the switch carries out itself. `kind` is `transfer`,
+        /// `forward` or `rescue`. `outcome` is `rejected` or `started`, and later `completed` or `failed`
+        /// for a transfer or rescue that has started.
         call_transfers_total(kind, outcome): Counter;
         /// Failed steps of programmed calls. `reason` is `application_failed` (no valid document,
         /// even from the fallback URL), `audio_failed` (a sound or a stream has failed),
@@ -101,7 +101,8 @@ declare_metrics! {
         trunk_probes_total(trunk, outcome): Counter;
         /// Failed call attempts that count toward the trunk's circuit breaker. `reason` is
         /// `timeout`, `post_dial_delay` (no ringing in time), `unreachable`, `address` (one of the
-        /// trunk's addresses failed) or `status` (a failure response).
+        /// trunk's addresses failed), `dead` (it stopped responding while it had calls) or `status` (a
+        /// failure response).
         trunk_failures_total(trunk, reason): Counter;
         /// Current registrations with the carrier, for a trunk with `register = true`. At 0, the
         /// carrier delivers no calls. Cluster-wide.
@@ -281,8 +282,8 @@ declare_metrics! {
         audio_load_ratio(): Gauge;
         /// Packets that the audio workers have produced more than 40 ms late.
         audio_packets_late_total(): Counter;
-        /// Failures of the switch's own audio. `kind` is `playback`, `stream`, `mix`, `recording`,
-        /// `speech`, `transcription` or `worker`.
+        /// Failures of the switch's own audio. `kind` is `playback`, `stream`, `agent` (a stream's server
+        /// died or froze), `mix`, `recording`, `speech`, `transcription` or `worker`.
         audio_failures_total(kind): Counter;
         /// Frames of conference audio that were dropped, because they were late or a queue was full.
         conference_frames_dropped_total(): Counter;

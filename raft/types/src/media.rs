@@ -153,6 +153,18 @@ pub enum Observed {
     Pressed(Pressed),
     /// Added by the node, and never accepted from a worker.
     Audio { generation: Generation, report: AudioReport },
+    /// Reported once for each silence, and not stored. Format 2.
+    Silence(Silence),
+}
+
+/// A leg that was sending audio has stopped.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Silence {
+    pub leg: LegId,
+    /// The time since its last packet.
+    pub idle_ms: u32,
+    /// Its [`MediaQuality::packets`]. A higher count later shows that it has resumed.
+    pub packets: u64,
 }
 
 /// Everything that a relay needs to start or resume a call. It holds keys, and is never stored.

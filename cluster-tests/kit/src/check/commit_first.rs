@@ -228,6 +228,8 @@ impl CommitFirst {
             {
                 None
             }
+            // A probe of a peer belongs to no call, and changes nothing.
+            (None, UaMethod::Options, None) if message.tag("to").is_none() => None,
             (_, _, None) => Some(CommitViolation::Early("the admission")),
             (_, _, Some(call)) if recorder_party(message).is_some() => {
                 let is_committed = is_committed_for_recorder(call, message);

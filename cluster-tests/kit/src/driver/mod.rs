@@ -122,10 +122,11 @@ impl World {
     }
 
     pub fn with(change: impl FnOnce(&mut CallOptions)) -> Self {
-        // Disable lazy commits so that the record is always current. They are tested separately.
+        // Without lazy commits, the record is always current. They and the probes are tested separately.
         let mut options = CallOptions {
             max_calls: NonZeroUsize::new(100).unwrap(),
             lazy_commit_interval: Duration::ZERO,
+            peer_probe_interval: Duration::ZERO,
             ..CallOptions::default()
         };
         change(&mut options);

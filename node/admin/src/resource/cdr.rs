@@ -310,7 +310,8 @@ impl CdrExport {
         let filter = self.cursors.follow_renames(&self.filter)?;
         let is_listed = |cdr: &Cdr| {
             self.format != ExportFormat::Statement
-                || (cdr.answered_at.is_some() && cdr.details.kind != Some(TransferKind::Surplus))
+                || (cdr.answered_at.is_some()
+                    && !cdr.details.kind.is_some_and(TransferKind::is_further_leg))
         };
         items.retain(|cdr| filter.matches(cdr) && is_listed(cdr));
         // The page may have skipped a range that the header does not name. The client resumes, and

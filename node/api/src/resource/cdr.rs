@@ -374,7 +374,8 @@ pub enum CdrDisposition {
 }
 
 /// Whether a CDR is that of the call itself, of a further party, of an answer that was not connected,
-/// of the owner of the dialed number (`inbound`), or of the caller of a forwarded number (`caller`).
+/// of the owner of the dialed number (`inbound`), of the caller of a forwarded number (`caller`), or of a
+/// server that took the place of a dead one (`rescue`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema, View)]
 #[serde(rename_all = "snake_case")]
 pub enum CdrKind {
@@ -385,6 +386,7 @@ pub enum CdrKind {
     Surplus,
     Inbound,
     Caller,
+    Rescue,
 }
 
 /// Whether a call has a price, and otherwise why not.
@@ -556,6 +558,7 @@ impl From<TransferKind> for CdrKind {
             TransferKind::Surplus => Self::Surplus,
             TransferKind::Inbound | TransferKind::Received => Self::Inbound,
             TransferKind::Caller => Self::Caller,
+            TransferKind::Rescue => Self::Rescue,
         }
     }
 }

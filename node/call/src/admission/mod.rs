@@ -23,6 +23,7 @@ mod portability;
 mod programmed;
 mod rating;
 mod redirect;
+mod rescue;
 mod rewrite;
 mod screening;
 mod standalone;
@@ -459,6 +460,7 @@ impl<'r> Router<'r> {
         let trunk_request = TrunkRequest {
             uri,
             call_id: message.call_id(),
+            invite: Some(message),
             source: flow.peer.ip(),
             local: flow.local,
             is_emergency: numbers.screened.is_emergency,

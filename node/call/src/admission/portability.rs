@@ -75,6 +75,7 @@ impl Lookup<'_> {
             // An untrusted caller's own `rn` is still in the URI.
             uri: &without_parameters(&admission.to),
             call_id: &admission.call_id,
+            invite: Some(invite),
             source: admission.flow.peer.ip(),
             local: admission.flow.local,
             is_emergency: false,

@@ -295,9 +295,11 @@ impl Router<'_> {
         let routed = numbers.screened.routed_uri(uri);
         let origin = self.origin(now, caller, &numbers.caller);
         let origin = if is_same { as_admitted(record, origin) } else { origin };
+        let invite = Message::parse(record.invite.clone()).ok();
         let trunk_request = TrunkRequest {
             uri: routed,
             call_id: &record.admission.call_id,
+            invite: invite.as_ref(),
             source: flow.peer.ip(),
             local: flow.local,
             is_emergency: numbers.screened.is_emergency,

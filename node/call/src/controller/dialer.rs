@@ -290,8 +290,10 @@ impl Dialer {
         if !is_ready(cx, attempt) {
             return;
         }
-        // The last round waits for Timer B, because no other target could take the call.
+        // The last round waits for Timer B, because no other target could take the call, unless its
+        // address has just been found dead.
         let leg = LegId::Outbound(attempt);
+        let is_avoided = cx.env.trunks.avoid.contains(&cx.view(leg).invite_flow().peer);
         let has_next = usize::from(record.round().end) < record.targets.len()
             || fallback::is_left(record)
             || !spare_targets(cx, attempt, None).is_empty();
@@ -306,8 +308,8 @@ impl Dialer {
             cx.leg(leg).resume_proceeding();
         } else {
             cx.leg(leg).invite(invite, record.is_branch(attempt), resend_at);
-            silent_at =
-                has_next.then(|| timed_from.unwrap_or(cx.now) + cx.env.options.target_timeout);
+            silent_at = (has_next || is_avoided)
+                .then(|| timed_from.unwrap_or(cx.now) + cx.env.options.target_timeout);
         }
         let report = trunk_outcome::attempt_sent(cx, attempt, sent_at);
         let slow_at = progress_deadline(cx, attempt, timed_from).filter(|_| !is_resumed);

@@ -17,6 +17,7 @@ use super::bridge::{self, Bridge};
 use super::budget::Budget;
 use super::copies;
 use super::dialer::{self, Dialer};
+use super::doubts::Doubts;
 use super::fallback;
 use super::hangup::{self, Hangup};
 use super::join::{self, Join};
@@ -29,6 +30,7 @@ use super::reinvite::{self, Reinvites};
 use super::relay::{self, Relay};
 use super::relocation;
 use super::relocator::{self, Relocator};
+use super::rescue;
 use super::scope::closing;
 use super::scope::{CallEvent, CallLeg, NO_DIALOG, OVERLAPPING, Proposal, Scope, is_bridging};
 use super::script::{self, Interpreter};
@@ -45,6 +47,7 @@ pub(super) struct Handlers {
     pub(super) dialer: Dialer,
     pub(super) bridge: Bridge,
     pub(super) liveness: Liveness,
+    pub(super) doubts: Doubts,
     answerer: Answerer,
     join: Join,
     pub(super) relocator: Relocator,
@@ -219,6 +222,7 @@ impl Handlers {
         }
         siprec::recover(cx, resend_at);
         self.liveness.start(cx, true);
+        self.doubts.recover(cx);
         Ok(())
     }
 
@@ -293,6 +297,7 @@ impl Handlers {
             return cx.push(CallEvent::Request(leg, request));
         }
         cx.leg(leg).leg.observe(request.flow, &request.message);
+        self.doubts.on_message(cx, leg, &request.message);
         // Our tags are not disclosed until the admission is committed or rejected.
         let is_open = cx.record.step > Step(0) || cx.is_finished();
         match (method, is_open) {
@@ -418,6 +423,13 @@ impl Handlers {
             }
             return;
         }
+        if self.doubts.is_question(leg, kind) {
+            if cx.leg(leg).on_response(kind, &message) == Some(true) && status >= 200 {
+                self.doubts.on_response(cx, leg, flow, &message);
+            }
+            return;
+        }
+        self.doubts.on_message(cx, leg, &message);
         // The connection may be another agent's, so it is not remembered.
         if self.liveness.is_check(leg, kind) {
             if cx.leg(leg).on_response(kind, &message) == Some(true) {
@@ -540,6 +552,7 @@ impl Handlers {
             }
             (_, Method::Invite) => cx.push(CallEvent::Gone(leg, 408)),
             (RequestKind::Own(_), _) if self.liveness.is_check(leg, kind) => {}
+            (RequestKind::Own(_), _) if self.doubts.is_question(leg, kind) => {}
             (RequestKind::Own(_), _) => self.liveness.on_timeout(cx, leg),
             (RequestKind::Relayed(_), method) => {
                 gave_up(cx, Unconfirmed::Request);
@@ -601,6 +614,12 @@ impl Handlers {
                     );
                 }
             }
+            // If no other server takes the call, the doubt about this one ends it.
+            CallEvent::Gone(leg, _) if cx.record.rescued_leg() == Some(leg) => {}
+            CallEvent::Rescue(leg, party) if self.doubts.is_doubted(leg) => {
+                rescue::on_routed(cx, leg, *party);
+            }
+            CallEvent::Rescue(..) => {}
             CallEvent::Gone(leg, status) => {
                 if !script::on_gone(cx, &mut self.liveness, leg, status) {
                     hangup::on_gone(cx, &mut self.liveness, leg, status);
@@ -681,6 +700,8 @@ impl Handlers {
         if let Some(CallEvent::Request(leg, refer)) = &trigger {
             transfer::is_retransmission(cx, *leg, refer);
             transfer::report(cx, TransferKind::Transfer, TransferOutcome::Started);
+        } else if party.is_rescue() {
+            transfer::report(cx, TransferKind::Rescue, TransferOutcome::Started);
         } else if party.forwarder().is_some() {
             self.dialer.settle(cx, trigger.as_ref());
             self.leave_early_dialog(cx);
@@ -952,6 +973,9 @@ impl Handlers {
             (CallChange::LocalRequest(request), _, response) => {
                 cx.leg(request.to).leg.cseq_committed();
                 match response {
+                    None if self.doubts.is_question(request.to, RequestKind::Own(request.cseq)) => {
+                        self.doubts.send(cx, *request);
+                    }
                     None => self.liveness.send_probe(cx, *request),
                     Some((leg, kind, message)) => relay::on_renumbered(cx, leg, kind, &message),
                 }
@@ -1134,6 +1158,7 @@ impl Handlers {
         self.dialer.stop(cx);
         if cx.is_finished() {
             self.liveness.stop(cx);
+            self.doubts.stop(cx);
             join::on_end(cx);
             siprec::committed(cx, None);
             cx.legs.iter_mut().for_each(CallLeg::finish_reaching);
@@ -1206,6 +1231,7 @@ impl Handlers {
         let own = [
             self.dialer.next_deadline(record),
             self.liveness.next_deadline(record),
+            self.doubts.next_deadline(),
             self.join.next_deadline(),
             answer::next_deadline(record),
             self.budget.next_deadline(record),
@@ -1251,6 +1277,7 @@ impl Handlers {
             || siprec::act(cx)
             || self.orders.send_digit(cx)
             || self.liveness.act_on_deadline(cx)
+            || self.doubts.act(cx)
             || hangup::record_interim(cx)
     }
 

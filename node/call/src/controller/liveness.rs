@@ -207,16 +207,20 @@ fn is_peers_port(dialog: &Dialog, flow: Flow) -> bool {
 }
 
 /// Handles the final response to a check.
+pub(super) fn on_checked(cx: &mut Scope<'_>, leg: LegId, flow: Flow, status: u16) {
+    if status == 481 && is_from_party(cx, leg, flow) {
+        cx.push(CallEvent::Gone(leg, status));
+    }
+}
+
+/// Returns whether a 481 that has arrived on `flow` speaks for the party of a leg.
 ///
 /// A request may have taken a connection of another agent at the peer's host, which knows no such
 /// dialog. That is to be expected of customers, who share addresses behind NAT and reconnect at
 /// different times.
-pub(super) fn on_checked(cx: &mut Scope<'_>, leg: LegId, flow: Flow, status: u16) {
-    let is_peer = cx.record.trunk_of(leg).is_some_and(|trunk| cx.env.is_carrier_trunk(trunk))
-        || cx.record.dialog(leg).is_some_and(|dialog| is_peers_port(dialog, flow));
-    if status == 481 && is_peer {
-        cx.push(CallEvent::Gone(leg, status));
-    }
+pub(super) fn is_from_party(cx: &Scope<'_>, leg: LegId, flow: Flow) -> bool {
+    cx.record.trunk_of(leg).is_some_and(|trunk| cx.env.is_carrier_trunk(trunk))
+        || cx.record.dialog(leg).is_some_and(|dialog| is_peers_port(dialog, flow))
 }
 
 impl Liveness {

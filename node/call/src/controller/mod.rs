@@ -25,6 +25,8 @@
 //! | `media` | when the relay needs further ports or a new address, and how digits are converted |
 //! | `recording` | when a recorded call moves to the relay, and when it ends for a failed recording |
 //! | `liveness` | when a peer is probed, and when it counts as gone |
+//! | `doubts` | whether a party that has fallen silent is dead |
+//! | `rescue` | when another server takes the place of a dead callee |
 //! | `budget` | when more money is reserved, and when the call ends for lack of it |
 //! | `metering` | which tenant a commit counts toward, and whether its quota allows a change |
 //! | `hangup` | how the call ends |
@@ -44,6 +46,7 @@ mod budget;
 mod caller_wait;
 mod copies;
 mod dialer;
+mod doubts;
 mod fallback;
 mod flags;
 mod handlers;
@@ -62,6 +65,7 @@ mod reinvite;
 mod relay;
 mod relocation;
 mod relocator;
+mod rescue;
 mod scope;
 mod script;
 mod script_audio;
@@ -133,6 +137,13 @@ pub(crate) enum CallInput {
     Verify {
         outage_until: Millis,
         at: Millis,
+    },
+    /// See [`crate::Input::Silence`].
+    Silence(holdline_model::media::Silence),
+    /// The peer at this flow may have died or restarted since this time.
+    PeerDoubted {
+        flow: Flow,
+        since: Millis,
     },
     Event(CallEvent),
     Tick,
@@ -617,6 +628,8 @@ fn dispatch(cx: &mut Scope<'_>, handlers: &mut Handlers, input: CallInput) {
             handlers.script.note_outage(outage_until);
             handlers.liveness.verify(cx, outage_until, at);
         }
+        CallInput::Silence(silence) => handlers.doubts.on_silence(cx, silence),
+        CallInput::PeerDoubted { flow, since } => handlers.doubts.on_peer_doubted(cx, flow, since),
         CallInput::Event(event) => cx.push(event),
         CallInput::Tick => tick(cx, handlers),
         CallInput::Resume => {

@@ -121,6 +121,8 @@ pub(crate) enum CallEvent {
     Routed(Step, Box<Result<Dial, CallError>>),
     /// The engine has routed a forward of the dialed number.
     Forwarded(Box<(Unreached, Result<Dial, Cause>)>),
+    /// The engine has looked for servers to replace the peer of this leg.
+    Rescue(LegId, Box<Result<Dial, Cause>>),
     /// Our NOTIFY with this CSeq number has this final status, or 408 after a timeout.
     Notified(LegId, u32, u16),
     /// Another call asks to replace one end of this one.
@@ -193,6 +195,11 @@ pub(crate) struct Outbox {
     pub(crate) scripted: Option<CallId>,
     /// A call for which the engine is to route a forward of its number.
     pub(crate) unreached: Option<Box<(CallId, Unreached)>>,
+    /// A call and its leg for whose dead peer the engine is to find other servers, and whether this is the
+    /// first try.
+    pub(crate) rescued: Option<(CallId, LegId, bool)>,
+    /// The peers that have lost a dialog, each with when it was last known to have it.
+    pub(crate) lost_dialogs: Vec<(Flow, Millis)>,
     /// The timeouts and events of the call that is being handled.
     pub(super) timeouts: VecDeque<(LegId, LegEvent)>,
     pub(super) events: VecDeque<CallEvent>,
@@ -214,6 +221,8 @@ impl Default for Outbox {
             referred: None,
             scripted: None,
             unreached: None,
+            rescued: None,
+            lost_dialogs: Vec::new(),
             timeouts: VecDeque::new(),
             events: VecDeque::new(),
             // The limit applies per call, and only to events that are retransmitted.
@@ -371,6 +380,8 @@ pub(super) struct Agenda {
     /// A BYE has had no effect. A redelivered copy has the same time of arrival, although the call went
     /// on, so that time no longer counts.
     pub(super) has_ignored_bye: bool,
+    /// The leg of a carrier that seems to be dead, and its last sign of life, at which the price stops.
+    pub(super) last_sign: Option<(LegId, Millis)>,
     pub(super) caller_wait: CallerWait,
     changes: [Meter; 2],
     pub(super) meter: CallMeter,
@@ -715,6 +726,12 @@ impl<'a> Scope<'a> {
             attempt.renewed = next.and_then(|target| self.renewed(target)).map(Box::new);
         } else if let CallChange::Redial(targets) = change
             && let Some(next) = targets.first_mut()
+            && let Some(renewed) = self.renewed(next)
+        {
+            *next = renewed;
+        } else if let CallChange::Dial(party) = change
+            && party.is_rescue()
+            && let Some(next) = party.targets.first_mut()
             && let Some(renewed) = self.renewed(next)
         {
             *next = renewed;

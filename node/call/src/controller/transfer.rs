@@ -379,24 +379,25 @@ pub(super) fn report(cx: &mut Scope<'_>, kind: TransferKind, outcome: TransferOu
     cx.out.event(Event::Transfer { call: cx.record.call, kind, outcome });
 }
 
-/// Returns whether the target of a REFER or of an order is being dialed or joined.
+/// Returns whether the target of a REFER, of an order or of a rescue is being dialed or joined.
 pub(super) fn is_in_progress(record: &CallRecord) -> bool {
     let is_referred = record.referral().is_some_and(|referral| referral.outcome.is_none());
-    record.is_dialing() && (is_referred || ordered_party(record).is_some())
+    record.is_dialing() && (is_referred || own_party(record).is_some())
 }
 
-/// Returns the party that was dialed last, if an order of the API has asked for it.
-fn ordered_party(record: &CallRecord) -> Option<&ChargedParty> {
+/// Returns the party that was dialed last, if an order of the API or a rescue has asked for it.
+fn own_party(record: &CallRecord) -> Option<&ChargedParty> {
     record
         .charged_party(LegId::Outbound(record.attempt))
-        .filter(|party| party.charge.order.is_some())
+        .filter(|party| party.charge.order.is_some() || party.is_rescue())
 }
 
 /// Reports how the transfer that was in progress has ended.
 pub(super) fn report_outcome(cx: &mut Scope<'_>) {
     let is_referred =
         || matches!(cx.record.referral().and_then(|referral| referral.outcome), Some(..300));
-    let is_completed = ordered_party(cx.record).map_or_else(is_referred, |party| party.is_active);
+    let party = own_party(cx.record);
+    let is_completed = party.map_or_else(is_referred, |party| party.is_active);
     let outcome = if is_completed { TransferOutcome::Completed } else { TransferOutcome::Failed };
-    report(cx, TransferKind::Transfer, outcome);
+    report(cx, party.map_or(TransferKind::Transfer, |party| party.charge.kind), outcome);
 }

@@ -13,10 +13,11 @@ use holdline_model::{CallId, CallRecord, Flow, Millis, Name, SlotId, WaitQueue};
 use holdline_sip::message::Message;
 
 use super::index::CallIndex;
+use super::peer_calls::PeerCalls;
 use super::timers::{Timer, Timers};
 use super::trunk_calls::TrunkCalls;
 use crate::controller::{Call, CallFate, CallInput, Ctx, IdleCall, Outbox, is_superseded};
-use crate::listing::{InviteKey, Listing, counted_leg};
+use crate::listing::{CallPeers, InviteKey, Listing, counted_leg};
 
 /// How long a call must have been quiet, and must expect to stay so, to become idle.
 const QUIET_MS: u64 = 3_000;
@@ -38,6 +39,7 @@ pub(crate) struct CallTable {
     index: CallIndex,
     timers: Timers,
     trunk_calls: TrunkCalls,
+    pub(super) peers: PeerCalls,
     /// The turn of the next idle call that is to be resumed, in microseconds.
     resume_at_us: u64,
     /// The calls whose first INVITE a limit delays.
@@ -70,6 +72,7 @@ impl Default for CallTable {
             index: CallIndex::default(),
             timers: Timers::default(),
             trunk_calls: TrunkCalls::default(),
+            peers: PeerCalls::default(),
             resume_at_us: 0,
             delayed: WaitQueue::new("limit", usize::MAX),
             superseded: Vec::new(),
@@ -252,11 +255,20 @@ impl CallTable {
         let was_finished = call.is_finished();
         let before = counted_leg(call.record());
         let step = call.record().step;
+        // Only a commit changes the record.
+        let peers = matches!(input, CallInput::Decided(..)).then(|| CallPeers::of(call.record()));
         if std::mem::take(&mut entry.owes_resume) {
             call.handle(ctx, CallInput::Resume);
         }
         let fate = call.handle(ctx, input);
         self.trunk_calls.moved(before, call.record());
+        if let Some(before) = peers
+            && let after = CallPeers::of(call.record())
+            && before != after
+        {
+            self.peers.remove(id, &before);
+            self.peers.insert(id, &after);
+        }
         match (call.is_delayed(), self.delayed.contains(&id)) {
             (true, false) => _ = self.delayed.push(id, ()),
             (false, true) => _ = self.delayed.pop(&id),
@@ -311,6 +323,7 @@ impl CallTable {
             self.index.insert(listing.invite, id, is_superseded);
         }
         self.trunk_calls.count(listing.trunk.as_ref(), 1);
+        self.peers.insert(id, &listing.peers);
     }
 
     fn add(&mut self, id: CallId, state: State, at: Option<Millis>) {
@@ -331,6 +344,7 @@ impl CallTable {
         };
         self.index.remove(listing.invite, id);
         self.trunk_calls.count(listing.trunk.as_ref(), -1);
+        self.peers.remove(id, &listing.peers);
         if let State::Awake(call) = &entry.state
             && call.is_finished()
         {

@@ -20,7 +20,9 @@ mod orders;
 mod out_of_dialog;
 mod outages;
 mod parties;
+mod peer_calls;
 mod placing;
+mod probing;
 mod rate_limited;
 mod read_barrier;
 mod recovery;
@@ -262,6 +264,7 @@ impl CallEngine {
     pub fn handle(&mut self, now: Millis, input: Input) {
         self.out.rejected.advance(now);
         self.dispatch(now, input);
+        self.follow_peers(now);
     }
 
     fn dispatch(&mut self, now: Millis, input: Input) {
@@ -291,7 +294,7 @@ impl CallEngine {
                 self.run_all(now);
             }
             Input::TakenOver(addresses) => self.taken_over(now, &addresses),
-            Input::Gaps(gaps) => self.env.gaps.observed = gaps,
+            Input::Gaps(gaps) => self.set_gaps(now, gaps),
             Input::Outages(outages) => self.set_outages(now, outages),
             Input::Registered { ticket, outcome } if self.suspension.is_some() => {
                 self.registrar.decided_while_suspended(ticket, outcome.as_ref().ok());
@@ -307,6 +310,7 @@ impl CallEngine {
             | Input::PushFailed { .. }
             | Input::HangUp { .. }
             | Input::MediaTimedOut { .. }
+            | Input::Silence { .. }
             | Input::Digit { .. }
             | Input::InviteCopied { .. }
                 if self.suspension.is_some() =>
@@ -316,13 +320,7 @@ impl CallEngine {
             Input::Sip { flow, message, slot } => self.sip(now, flow, message, slot),
             Input::Malformed { flow, error } => self.malformed(now, flow, &error),
             Input::Unsent { message } => self.unsent(now, &message),
-            Input::Unreachable { branch } => {
-                if let Some((call, LegId::Outbound(attempt), RequestKind::Invite)) =
-                    parse_branch(&branch)
-                {
-                    self.feed(now, call.call, CallInput::Unreachable(attempt));
-                }
-            }
+            Input::Unreachable { branch } => self.unreachable(now, &branch),
             Input::Decided { call, step, outcome } if self.suspension.is_some() => {
                 _ = self.missed.push((), (call, step, outcome));
             }
@@ -352,6 +350,9 @@ impl CallEngine {
             }
             Input::MediaTimedOut { call } => {
                 self.feed(now, call, CallInput::Event(CallEvent::MediaTimedOut));
+            }
+            Input::Silence { call, silence } => {
+                _ = self.feed(now, call, CallInput::Silence(silence))
             }
             // A call that waits for an event also looks for it by itself.
             Input::AudioEvent { .. } if self.suspension.is_some() => {}
@@ -400,6 +401,7 @@ impl CallEngine {
             self.limiter.next_timer(),
             self.unverified.next_timer(),
             self.standalone.next_timer(),
+            self.env.peers.next_timer(),
         ];
         if self.suspension.is_some() { None } else { timers.into_iter().flatten().min() }
     }
@@ -474,6 +476,13 @@ impl CallEngine {
         self.calls.take_trunk_calls()
     }
 
+    fn set_gaps(&mut self, now: Millis, gaps: Arc<[crate::Gap]>) {
+        for gap in &*gaps {
+            self.env.peers.excuse(now, Some(gap.address), gap.until.unwrap_or(gap.noticed_at));
+        }
+        self.env.gaps.observed = gaps;
+    }
+
     fn set_outages(&mut self, now: Millis, outages: Arc<[holdline_model::Outage]>) {
         self.env.gaps.recorded = Arc::clone(&outages);
         self.outages.recorded = outages;
@@ -492,6 +501,7 @@ impl CallEngine {
         let Some(Suspension { since, to_run, fetched }) = self.suspension.take() else { return };
         self.env.resumed_at = now;
         self.env.lapsed_at = since;
+        self.env.peers.excuse(now, None, now);
         let mut missed = self.missed.take(&());
         // Handle lost ownership first, so that earlier commits send nothing for a slot that has a
         // new owner.
@@ -618,6 +628,7 @@ impl CallEngine {
         self.tick_registrar(now);
         self.tick_held(now);
         self.tick_unverified(now);
+        self.tick_peers(now);
         for call in self.calls.due(now) {
             let (calls, ctx) = self.split(now);
             if calls.on_timer(&ctx, call) {
@@ -646,6 +657,7 @@ impl CallEngine {
             self.too_long(ReceivedRequest { flow, message });
             return;
         }
+        self.env.peers.heard(now, flow);
         if !message.is_request() {
             self.response(now, flow, message);
             return;
@@ -678,7 +690,13 @@ impl CallEngine {
     }
 
     fn response(&mut self, now: Millis, flow: Flow, message: Message) {
-        let branch = parse_branch(message.top_via().branch.unwrap_or_default());
+        let text = message.top_via().branch.unwrap_or_default();
+        let branch = parse_branch(text);
+        if branch.is_none()
+            && let Some(peer) = self.probed_by(text)
+        {
+            return self.env.peers.responded(now, peer);
+        }
         if let Some((id, leg, kind)) = branch.map(|branch| (branch.0.call, branch.1, branch.2))
             && self.standalone.contains(id)
         {
@@ -724,13 +742,38 @@ impl CallEngine {
     /// Handles a request that the transport could not send. An ACK needs nothing, because the peer
     /// retransmits its response, which triggers another one.
     fn unsent(&mut self, now: Millis, message: &Message) {
-        let branch = parse_branch(message.top_via().branch.unwrap_or_default());
+        let text = message.top_via().branch.unwrap_or_default();
+        if let Some(peer) = self.probed_by(text) {
+            return self.peer_refused(now, peer);
+        }
+        let branch = parse_branch(text);
         let Some((branch, leg, kind)) = branch.filter(|_| message.is_request()) else { return };
         let input = StandaloneInput::Unsent(leg, kind, message.method().clone());
         self.feed_standalone(now, branch.call, input);
         self.feed(now, branch.call, CallInput::Unsent(leg, kind, message.method().clone()));
         if let Some(peer) = self.out.without_tcp.take() {
             self.env.without_tcp.add(now, peer);
+        }
+    }
+
+    /// Handles an ICMP error for the request with this branch.
+    fn unreachable(&mut self, now: Millis, branch: &str) {
+        if let Some(peer) = self.probed_by(branch) {
+            return self.peer_refused(now, peer);
+        }
+        let Some((id, leg, kind)) = parse_branch(branch) else { return };
+        // The other party knows the call's ID.
+        if !self.record(id.call).is_some_and(|record| record.identifiers().has(&id)) {
+            return;
+        }
+        match (leg, kind) {
+            (LegId::Outbound(attempt), RequestKind::Invite) => {
+                self.feed(now, id.call, CallInput::Unreachable(attempt));
+            }
+            (_, RequestKind::Own(_) | RequestKind::Relayed(_)) => {
+                self.leg_refused(now, id.call, leg)
+            }
+            _ => {}
         }
     }
 

@@ -18,6 +18,9 @@ impl CallEngine {
         let referred = self.out.referred.take();
         let scripted = self.out.scripted.take();
         let unreached = self.out.unreached.take();
+        if let Some((id, leg, is_first)) = self.out.rescued.take() {
+            self.route_rescue(now, id, leg, is_first);
+        }
         if let Some(unreached) = unreached {
             let (id, unreached) = *unreached;
             self.route_forward(now, id, unreached);
@@ -40,6 +43,15 @@ impl CallEngine {
         let party = self.router().referred(now, &record, other.as_ref(), leg, &request.message);
         let event = CallEvent::Referred(Box::new(Referred { leg, request, party }));
         self.feed(now, id, CallInput::Event(event));
+    }
+
+    /// Finds the servers that can replace a dead callee. Only the first failure to find any is reported.
+    fn route_rescue(&mut self, now: Millis, id: CallId, leg: LegId, is_first: bool) {
+        let Some(record) = self.record(id).map(Cow::into_owned) else { return };
+        let party = self.router().plan_rescue(now, &record, leg);
+        if party.is_ok() || is_first {
+            self.feed(now, id, CallInput::Event(CallEvent::Rescue(leg, Box::new(party))));
+        }
     }
 
     /// Routes a forward of the number whose targets a call has found unavailable.

@@ -134,6 +134,9 @@ impl CallEngine {
     /// Handles a [`crate::Input::TakenOver`].
     pub(crate) fn taken_over(&mut self, now: Millis, addresses: &[SocketAddr]) {
         self.outages.taken_over.extend(addresses.iter().map(|address| (*address, now)));
+        for address in addresses {
+            self.env.peers.excuse(now, Some(*address), now);
+        }
         for slot in self.slots.keys().copied().collect::<Vec<_>>() {
             self.check_connections(now, slot, addresses);
         }

@@ -13,8 +13,9 @@ use holdline_kit::peer::UaRole;
 use holdline_model::media::{MediaMode, MediaPolicy};
 use holdline_model::{CallId, IdentifierKey, Millis, NodeId, SessionTimer, SlotId};
 use holdline_routing::{
-    DialogKeepalive, Reachability, RedirectPolicy, ReferPolicy, Route, Routing, Trunk,
-    TrunkCredentials, TrunkHealth, TrunkPolicy, TrunkRole, TrunkSecret, TrunkState, TrunksView,
+    DialogKeepalive, GroupMember, Reachability, RedirectPolicy, ReferPolicy, Route, Routing, Trunk,
+    TrunkCredentials, TrunkGroup, TrunkHealth, TrunkPolicy, TrunkRole, TrunkSecret, TrunkState,
+    TrunksView,
 };
 use holdline_sip::digest::NonceKey;
 
@@ -107,7 +108,7 @@ impl ModelNode {
         };
         // A number skips a trunk that is down, so the outcome would depend on the node that admits the call.
         if script.targets.is_none() {
-            engine.handle(Millis(0), Input::Trunks(trunks_seen_by(id, routing)));
+            engine.handle(Millis(0), Input::Trunks(trunks_seen_by(id, script, routing)));
         }
         let counts = Counts::default();
         Self { id, engine, alive: true, suspended: false, fault: None, counts, spinning: (0, 0) }
@@ -146,11 +147,11 @@ impl ModelNode {
 /// Returns trunk health as seen by a node: all up for node 1 and all down for the others. This
 /// shows that the admitting node fixes the target order and later owners keep it. The server for
 /// portability lookups has no health, because a node that sees it down does not ask it.
-fn trunks_seen_by(id: NodeId, routing: &Routing) -> Arc<TrunksView> {
+fn trunks_seen_by(id: NodeId, script: &Script, routing: &Routing) -> Arc<TrunksView> {
     let health = TrunkHealth {
         state: if id.0 == 1 { TrunkState::Up } else { TrunkState::Down { until: None } },
         reachability: Reachability::Reachable,
-        prober: None,
+        prober: script.freezes_at_ms.map(|_| NodeId(3)),
         latency_ms: None,
         quality: None,
         calls: 0,
@@ -205,6 +206,9 @@ pub(crate) fn routing(script: &Script) -> Arc<Routing> {
     let is_priced = matches!(script.limit, super::limit::Limit::Prepaid(_));
     let trunk = |role: UaRole, index: usize| {
         let is_callee = role == UaRole::Callee;
+        // Each probe is a crash point, so only the callee that freezes gets them.
+        let is_watched = script.originates == Originates::Alive
+            || (script.freezes_at_ms.is_some() && index == 0);
         let name = format!("{}-{index}", if is_callee { "out" } else { "in" });
         let mut policy = TrunkPolicy {
             credentials: Some(credentials()),
@@ -215,7 +219,7 @@ pub(crate) fn routing(script: &Script) -> Arc<Routing> {
                 RedirectPolicy::Follow
             },
             refer: if script.transfers { ReferPolicy::Handle } else { ReferPolicy::Auto },
-            alive: (script.originates == Originates::Alive && is_callee).then_some(alive),
+            alive: (is_watched && is_callee).then_some(alive),
             media: Arc::new(MediaPolicy {
                 mode,
                 networks: networks.clone(),
@@ -244,6 +248,18 @@ pub(crate) fn routing(script: &Script) -> Arc<Routing> {
         portability_lookup: script.looks_up.then(|| outbound[0].name.clone()),
         ..route("+49".to_owned(), &outbound[usize::from(script.looks_up)..])
     }));
+    let members = outbound.iter().map(|trunk| GroupMember {
+        trunk: trunk.name.clone(),
+        weight: NonZeroU16::MIN,
+        priority: 1,
+        cost: None,
+    });
+    let farm = script.freezes_at_ms.map(|_| TrunkGroup {
+        name: "farm".into(),
+        members: members.collect(),
+        rescues: true,
+        ..TrunkGroup::default()
+    });
     let inbound = (0..script.callers.len()).map(|index| trunk(UaRole::Caller, index));
     let trunks: Vec<Trunk> = inbound.chain(outbound).collect();
     // A carrier may forward a call to another only by a route that names it.
@@ -251,7 +267,7 @@ pub(crate) fn routing(script: &Script) -> Arc<Routing> {
         let names = trunks.iter().map(|trunk| trunk.name.clone());
         route.when.trunks = names.chain([holdline_call::USERS.into()]).collect();
     }
-    let routing = Routing::new(trunks, routes);
+    let routing = Routing::with_groups(trunks, farm.into_iter().collect(), routes);
     let of_users = Arc::new(MediaPolicy { mode, networks, ..MediaPolicy::default() });
     let routing =
         routing.expect("the test's routing is valid").with_applications(application::routes());

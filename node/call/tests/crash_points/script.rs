@@ -67,6 +67,9 @@ pub(crate) struct Script {
     pub(crate) moves: Option<Moves>,
     /// The peers, by index, that ignore messages from any address but the first node's.
     pub(crate) ignoring: Vec<(usize, Ignores)>,
+    /// If set, the callees are a group that rescues calls. From this time on, the first receives nothing
+    /// until the second has been called.
+    pub(crate) freezes_at_ms: Option<u64>,
 }
 
 impl Script {
@@ -161,6 +164,7 @@ fn call(caller: CallerPlan, callees: &[CalleeScript]) -> Script {
         relays: false,
         moves: None,
         ignoring: Vec::new(),
+        freezes_at_ms: None,
     }
 }
 
@@ -220,6 +224,11 @@ fn answers_first(pause_s: u64, caller: CallerPlan) -> Script {
 /// Transfers one end of the call to the second callee after two seconds.
 fn replaced(side: Side, script: Script) -> Script {
     passed_on(Script { injections: vec![orders::transfer(side)], ..script })
+}
+
+/// A call whose first callee freezes, and is replaced by the second.
+fn rescued(script: Script) -> Script {
+    passed_on(Script { freezes_at_ms: Some(3_000), ..script })
 }
 
 /// A call that is given orders, whose effect on the peers is then checked.
@@ -604,6 +613,7 @@ scripts! {
         call(cancels(1_045), &[RINGS, RINGS]),
     )),
     replace_callee: connects([0, 2], replaced(Side::Callee, call(hangs_up(25_000), &[ANSWERS, ANSWERS]))),
+    rescue: connects([0, 2], rescued(call(hangs_up(22_000), &[ANSWERS, ANSWERS]))),
     replace_caller: connects(
         [1, 2],
         replaced(Side::Caller, call(waits(), &[answers_and_hangs_up(25_000), ANSWERS])),

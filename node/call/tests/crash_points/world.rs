@@ -342,7 +342,11 @@ impl World {
 
     fn arrive_at_peer(&mut self, from: SocketAddr, to: SocketAddr, message: UaMessage) {
         let receives = |index: &usize| self.parties[*index].receives(from, &message);
-        if let Some(index) = self.party(to).filter(receives) {
+        let is_frozen = self.script().freezes_at_ms.is_some_and(|at| self.now >= START + at)
+            && to.ip() == source(UaRole::Callee, 0).ip()
+            && self.parties[1].invite().is_some_and(|invite| invite.is_acked)
+            && self.parties.last().is_some_and(|second| second.invite().is_none());
+        if let Some(index) = self.party(to).filter(receives).filter(|_| !is_frozen) {
             self.with_party(index, |party, now| {
                 party.endpoint.receive_at(now, &mut party.ledger, from, to, message);
             });

@@ -2,7 +2,7 @@ use std::sync::Arc;
 
 use holdline_model::{Disposition, EndReason, Flow, HangupBy};
 use holdline_routing::{InviteOutcome, Routing, TrunkPolicy, TrunksView};
-use holdline_sip::message::{Message, quoted_invite};
+use holdline_sip::message::{Message, quoted_branch};
 
 use super::driver::*;
 use holdline_call::{CallEngine, CallOptions, Event, Input, TestedCall};
@@ -68,7 +68,7 @@ fn the_target_timeout_is_configurable() {
 /// Returns the input for an ICMP unreachable error that quotes `invite`.
 fn unreachable(invite: &Message) -> Input {
     let bytes = invite.bytes();
-    let branch = quoted_invite(&bytes[..bytes.len().min(500)]).unwrap().to_owned();
+    let branch = quoted_branch(&bytes[..bytes.len().min(500)]).unwrap().to_owned();
     Input::Unreachable { branch }
 }
 

@@ -232,7 +232,7 @@ fn an_idle_call_repeats_the_rejection_of_a_relayed_request() {
 
 /// The measured heap includes the unused capacity of the engine's tables.
 #[test]
-fn an_idle_call_adds_less_than_700_bytes_to_the_state() {
+fn an_idle_call_adds_less_than_800_bytes_to_the_state() {
     let mut world = World::new();
     connect(&mut world, 100);
     let _state = encode_calls(&mut world);
@@ -240,5 +240,5 @@ fn an_idle_call_adds_less_than_700_bytes_to_the_state() {
     // The tables go first, so that the engine holds the last reference to all but the records.
     drop(world.state);
     let freed = -allocation_counter::measure(|| drop(world.engine)).bytes_current;
-    assert!((200..700).contains(&(freed / 100)), "{} bytes per call", freed / 100);
+    assert!((200..800).contains(&(freed / 100)), "{} bytes per call", freed / 100);
 }

@@ -17,6 +17,7 @@ mod carrier_registration;
 mod clusters;
 mod commit_before_send;
 mod connections;
+mod dead_parties;
 mod drain;
 mod early_dialogs;
 mod emergency;

@@ -275,6 +275,7 @@ fn changing_weights_moves_a_proportional_share_of_replayed_calls() {
             policy: Policy::Weighted,
             members,
             when_down: Default::default(),
+            ..TrunkGroup::default()
         };
         let route = Route { prefix: "+49".into(), group: Some("g".into()), ..Route::default() };
         Routing::with_groups(version(1, |_| {}).trunks().to_vec(), vec![group], vec![route])

@@ -77,6 +77,7 @@ pub(super) fn down_group(world: &mut World) {
         policy: Policy::RoundRobin,
         members: members.into(),
         when_down: WhenDown::Reject,
+        ..TrunkGroup::default()
     };
     let route = Route { group: Some("out".into()), ..Route::default() };
     let routing = Routing::with_groups(trunks, vec![group], vec![route]).unwrap();

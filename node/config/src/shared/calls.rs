@@ -47,6 +47,10 @@ pub(super) fn read(table: &Table<'_>) -> Option<CallOptions> {
         /// How long an answered call whose media is relayed may be without packets from both sides,
         /// unless it is on hold. It is then ended, and billed until that time. 0 means no limit.
         media_timeout_s: ty::seconds(1..=86_400).or_zero(), or(calls.media_timeout.unwrap_or_default());
+        /// The time between the OPTIONS to a trunk or a phone while it has calls. If one that used to
+        /// respond stops, its calls are asked about, and end unless they show a sign of life. 0 turns
+        /// this off, and with it the rescue of calls.
+        peer_probe_interval_s: ty::seconds(1..=3_600).or_zero() => calls.peer_probe_interval;
         /// The time between the interim records of an answered call. 0 disables them.
         interim_interval_ms: ty::millis(1_000..=ty::DAY_MS).or_zero(), or(calls.interim_interval.unwrap_or_default());
         /// The maximum size of a message from a peer that is not a trunk. Larger requests are

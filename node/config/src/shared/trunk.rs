@@ -456,7 +456,7 @@ fn read_status_rule(table: &Table<'_>) -> Option<Vec<(u16, u16)>> {
 fn read_keepalive(table: &Table<'_>) -> Option<DialogKeepalive> {
     let mut keepalive = DEFAULT_KEEPALIVE;
     keys! { table:
-        /// The interval between requests. 0 disables them.
+        /// The interval between requests. 0 disables them, and every other OPTIONS because of a call.
         interval_s: ty::seconds(10..=86_400).or_zero() => keepalive.interval;
         /// The number of consecutive requests without a response that ends the call.
         failures: ty::int(1..=100) => keepalive.failures;

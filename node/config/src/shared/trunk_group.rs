@@ -2,7 +2,7 @@
 
 use std::num::NonZeroU16;
 
-use holdline_routing::{GroupMember, HashOver, Policy, TrunkGroup, WhenDown};
+use holdline_routing::{Drained, GroupMember, HashOver, Policy, TrunkGroup, WhenDown};
 
 use super::trunk::TrunkConfig;
 use crate::error::{InvalidValue, invalid};
@@ -19,8 +19,14 @@ const POLICIES: [(&str, Policy); 8] = [
     ("hash", Policy::Hash(HashOver::CallId)),
 ];
 
-const HASH_INPUTS: [(&str, HashOver); 3] =
-    [("call_id", HashOver::CallId), ("source", HashOver::Source), ("callee", HashOver::User)];
+const HASH_INPUTS: [(&str, HashOver); 4] = [
+    ("call_id", HashOver::CallId),
+    ("source", HashOver::Source),
+    ("callee", HashOver::User),
+    ("header", HashOver::Header),
+];
+
+const MAX_DRAINED: usize = 1_000;
 
 /// `trunk_names` also has the names of invalid trunks, which are missing from `trunks`.
 pub(super) fn read(
@@ -36,8 +42,19 @@ pub(super) fn read(
         /// relative to the weights, `least_cost` uses the rate deck or `cost`, and `best_quality`
         /// uses the network effectiveness ratio (NER) of recent calls.
         policy: ty::choice(POLICIES), or(Policy::InOrder);
-        /// The input for `policy = "hash"`: the Call-ID, the source IP address or the called number.
+        /// The input for `policy = "hash"`: the Call-ID, the source IP address, the called number or
+        /// `hash_header`. The hash also chooses among the addresses of a member's host name.
         hash_over: ty::choice(HASH_INPUTS), or(HashOver::CallId);
+        /// The header for `hash_over = "header"`, such as `X-Room`. A call without it is placed by
+        /// its Call-ID.
+        hash_header: ty::name();
+        /// Connect a call to another member if the one that has answered it dies. Calls to the members
+        /// are relayed, unless `media` is `direct`, and the members are probed each second while they
+        /// have calls.
+        rescue: ty::boolean(), or(false);
+        /// The servers that keep their calls, but get no new ones from this group: names of members,
+        /// or addresses with or without a port.
+        drained: ty::list(ty::text("member or address", parse_drained)).length(0..=MAX_DRAINED), or(Vec::new());
         /// What to do when all members are down: `try` them anyway, or `reject` the call with 503.
         when_down: ty::choice([("try", WhenDown::Try), ("reject", WhenDown::Reject)]), or(WhenDown::Try);
         /// A trunk in the group.
@@ -49,8 +66,24 @@ pub(super) fn read(
         let fix = "set policy = \"hash\", or remove hash_over";
         table.error("hash_over", invalid("the policy is not \"hash\"", fix));
     }
+    if (hash_over == HashOver::Header) != table.has("hash_header") {
+        let key = if table.has("hash_header") { "hash_header" } else { "hash_over" };
+        let problem = "hash_over = \"header\" and hash_header need each other";
+        table.error(key, invalid(problem, "set both, or neither"));
+    }
     let name = name?;
     let members = members?;
+    for entry in &drained {
+        if let Drained::Member(trunk) = entry
+            && members.iter().all(|member| member.trunk != *trunk)
+        {
+            let fix = "name a member of the group, or an IP address";
+            table.error("drained", invalid(format!("\"{trunk}\" is not a member"), fix));
+        }
+    }
+    if rescue {
+        check_rescue(table, &name, &members, trunks);
+    }
     if trunk_names.contains(&name.as_str()) {
         let problem = format!("\"{name}\" is also the name of a trunk");
         table.error("name", invalid(problem, "rename one of them"));
@@ -66,7 +99,33 @@ pub(super) fn read(
         }
     }
     let policy = if is_hash { Policy::Hash(hash_over) } else { policy };
-    Some(TrunkGroup { name, policy, members, when_down })
+    let hash_header = hash_header.unwrap_or_default();
+    Some(TrunkGroup { name, policy, members, when_down, hash_header, rescues: rescue, drained })
+}
+
+fn parse_drained(text: &str) -> Result<Drained, InvalidValue> {
+    let address = text.parse().map(Drained::Address).or_else(|_| text.parse().map(Drained::Host));
+    address.or_else(|_| ty::parse_name(text).map(Drained::Member))
+}
+
+/// Warns of members whose calls could not be rescued.
+fn check_rescue(table: &Table<'_>, group: &str, members: &[GroupMember], trunks: &[TrunkConfig]) {
+    let is_member = |trunk: &&TrunkConfig| members.iter().any(|member| member.trunk == trunk.name);
+    let known: Vec<_> = trunks.iter().filter(is_member).map(TrunkConfig::routed).collect();
+    for trunk in &known {
+        let name = &trunk.name;
+        if trunk.policy.alive.is_none() {
+            table.warn(format!(
+                "trunk group \"{group}\" cannot notice the death of trunk \"{name}\", which is sent no OPTIONS: remove its dialog_keepalive.interval_s = 0"
+            ));
+        }
+        if let Some(first) = known.first().filter(|first| !first.may_replace(trunk)) {
+            table.warn(format!(
+                "trunk group \"{group}\" does not rescue calls from trunk \"{name}\" to trunk \"{}\": give both the same tenant, role, trust, outbound rules and STIR settings, TLS for both or neither, and no registration",
+                first.name
+            ));
+        }
+    }
 }
 
 fn read_member(table: &Table<'_>, trunk_names: &[&str]) -> Option<GroupMember> {

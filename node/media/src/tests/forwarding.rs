@@ -262,3 +262,48 @@ fn a_session_is_silent_since_the_last_packet_of_a_watched_leg() {
     rig.wait(1_000);
     assert_eq!(rig.reports.last(), Some(&Observed::TimedOut { idle_ms: Some(10_000) }));
 }
+
+fn silences(rig: &Rig) -> Vec<(u32, u64)> {
+    let silence = |report: &Observed| match report {
+        Observed::Silence(silence) if silence.leg == LEGS[B] => {
+            Some((silence.idle_ms, silence.packets))
+        }
+        _ => None,
+    };
+    rig.reports.iter().filter_map(silence).collect()
+}
+
+#[test]
+fn a_leg_that_stops_sending_is_reported_once_and_later_each_time() {
+    let mut rig = Rig::new(|_| {});
+    rig.wait(10_000);
+    assert_eq!(silences(&rig), [], "it has never sent");
+    for sequence in 1..=7 {
+        rig.send(B, &audio(sequence));
+        rig.wait(if sequence == 1 { 499 } else { 20_000 });
+    }
+    let expected = [(500, 2), (1_000, 3), (2_000, 4), (4_000, 5), (8_000, 6), (8_000, 7)];
+    assert_eq!(silences(&rig), expected);
+}
+
+#[test]
+fn a_leg_on_hold_may_be_silent() {
+    let mut rig = Rig::new(|_| {});
+    rig.send(B, &audio(1));
+    rig.put(|session| session.endpoints[B].direction.sends = false);
+    rig.wait(10_000);
+    assert_eq!(silences(&rig), []);
+}
+
+#[test]
+fn a_leg_that_does_not_reach_the_next_relay_is_reported() {
+    let mut rig = Rig::new(|_| {});
+    rig.send(B, &audio(1));
+    rig.wait(1_000);
+    rig.commit();
+    let mut successor = Rig::start(rig.session.clone(), 1);
+    successor.wait(1_999);
+    assert_eq!(silences(&successor), []);
+    successor.wait(1);
+    assert_eq!(silences(&successor), [(500, 1)]);
+}

@@ -203,6 +203,7 @@ impl Rig {
                 Observed::TimedOut { .. }
                 | Observed::Digit(_)
                 | Observed::Pressed(_)
+                | Observed::Silence(_)
                 | Observed::Audio { .. } => {}
             }
         }

@@ -86,6 +86,7 @@ impl Routing {
         let request = TrunkRequest {
             uri: screened.routed_uri(uri),
             call_id: &cdr.caller_call_id,
+            invite: None,
             source: nowhere.ip(),
             local: nowhere,
             is_emergency: screened.is_emergency,

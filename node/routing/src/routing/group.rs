@@ -1,11 +1,12 @@
 //! Trunk groups: trunks that serve the same numbers, and the policy that distributes calls.
 
+use std::net::{IpAddr, SocketAddr};
 use std::num::NonZeroU16;
 
 use holdline_model::Name;
 
 /// Trunks that serve the same numbers.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TrunkGroup {
     /// Unique among groups and trunks.
     pub name: Name,
@@ -15,6 +16,29 @@ pub struct TrunkGroup {
     pub members: Vec<GroupMember>,
     /// The action to take when all members are down.
     pub when_down: WhenDown,
+    /// The header for [`HashOver::Header`].
+    pub hash_header: Name,
+    /// Whether a call to a member that has died is connected to another.
+    pub rescues: bool,
+    pub drained: Vec<Drained>,
+}
+
+/// A server that keeps its calls, but gets no new ones from its group.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Drained {
+    Member(Name),
+    Host(IpAddr),
+    Address(SocketAddr),
+}
+
+impl Drained {
+    pub(super) fn is_at(&self, address: SocketAddr) -> bool {
+        match self {
+            Self::Member(_) => false,
+            Self::Host(ip) => *ip == address.ip(),
+            Self::Address(own) => *own == address,
+        }
+    }
 }
 
 /// A trunk in a group.
@@ -62,6 +86,8 @@ pub enum HashOver {
     Source,
     /// The dialed number.
     User,
+    /// The value of [`TrunkGroup::hash_header`], or the Call-ID if the INVITE lacks it.
+    Header,
 }
 
 /// The action to take when all trunks of a route are down.

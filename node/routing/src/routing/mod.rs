@@ -36,6 +36,7 @@ mod portability;
 mod reach;
 mod recording;
 mod reprice;
+mod rescue;
 mod route;
 mod sale;
 mod select;
@@ -69,7 +70,7 @@ pub use delivery::Forward;
 pub use destination::Destination;
 pub use emergency::EMERGENCY_NUMBERS;
 pub use error::RoutingError;
-pub use group::{GroupMember, HashOver, Policy, TrunkGroup, WhenDown};
+pub use group::{Drained, GroupMember, HashOver, Policy, TrunkGroup, WhenDown};
 pub use holdline_model::{Cidr, DialogKeepalive, InvalidCidr, Trust};
 pub use identity::Sources;
 pub use inbound::{InboundCall, ScreenedCall, is_extension};
@@ -102,6 +103,8 @@ pub struct Routing {
     rows: Rows,
     /// The configured groups, followed by one implicit group for each route that has none.
     groups: Arc<Vec<ResolvedGroup>>,
+    /// For each member of a group that rescues calls, the index of the first such group.
+    rescue_groups: Arc<BTreeMap<Name, usize>>,
     /// Longest prefix first.
     routes: Arc<Vec<ResolvedRoute>>,
     /// Indexes into `routes`, by prefix.
@@ -166,10 +169,12 @@ struct ResolvedRoute {
     group: usize,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct ResolvedGroup {
     policy: Policy,
     when_down: WhenDown,
+    hash_header: Name,
+    drained: Vec<Drained>,
     /// Members grouped by priority, most preferred first.
     tiers: Vec<Vec<ResolvedMember>>,
 }
@@ -185,7 +190,21 @@ impl ResolvedGroup {
     /// Returns a group whose trunks are tried in order.
     fn in_order(trunks: Vec<Name>) -> Self {
         let tier = trunks.into_iter().map(|trunk| ResolvedMember { trunk, weight: 1, cost: None });
-        Self { policy: Policy::InOrder, when_down: WhenDown::Try, tiers: vec![tier.collect()] }
+        Self { tiers: vec![tier.collect()], ..Self::default() }
+    }
+
+    /// Returns whether the server at an address is drained.
+    fn has_drained(&self, address: SocketAddr) -> bool {
+        self.drained.iter().any(|drained| drained.is_at(address))
+    }
+
+    /// Returns whether a whole member is drained.
+    fn has_drained_member(&self, trunk: &Trunk) -> bool {
+        self.drained.iter().any(|drained| match (drained, trunk.next().0) {
+            (Drained::Member(name), _) => *name == trunk.name,
+            (_, crate::TrunkAddress::Socket(address)) => drained.is_at(*address),
+            (_, crate::TrunkAddress::Name(_)) => false,
+        })
     }
 }
 
@@ -226,7 +245,11 @@ impl Routing {
         let exists = |trunk: &str| index.named(trunk).is_some() || is_row_trunk(trunk);
         let mut names: HashMap<Name, usize> = HashMap::with_capacity(groups.len());
         let mut resolved_groups = Vec::with_capacity(groups.len() + routes.len());
+        let mut rescue_groups = BTreeMap::new();
         for group in groups {
+            for member in group.members.iter().filter(|_| group.rescues) {
+                rescue_groups.entry(member.trunk.clone()).or_insert(resolved_groups.len());
+            }
             let is_taken = index.named(&group.name).is_some();
             if names.insert(group.name.clone(), resolved_groups.len()).is_some() || is_taken {
                 return Err(RoutingError::DuplicateGroup { group: group.name });
@@ -266,6 +289,7 @@ impl Routing {
             trunks,
             index,
             groups: Arc::new(resolved_groups),
+            rescue_groups: Arc::new(rescue_groups),
             routes: Arc::new(resolved),
             by_prefix: Arc::new(by_prefix),
             routed_names: Arc::new(routed_names),
@@ -441,8 +465,7 @@ impl Routing {
         let user = dialled.stripped(found.route.strip);
         let trunks = self.members(found.group);
         let mut rng = SplitMix64::seed_from_u64(0);
-        let avoid = |_| false;
-        let mut draw = ServerSelection { names: &crate::NoNames, avoid: &avoid, rng: &mut rng };
+        let mut draw = ServerSelection::new(&crate::NoNames, &mut rng);
         let targets = trunks.flat_map(|trunk| trunk.targets(&user, local, &mut draw, 1));
         targets.take(limits::MAX_TARGETS).collect()
     }
@@ -521,7 +544,7 @@ fn resolve_group(
     group: TrunkGroup,
     exists: &dyn Fn(&str) -> bool,
 ) -> Result<ResolvedGroup, RoutingError> {
-    let TrunkGroup { name, policy, mut members, when_down } = group;
+    let TrunkGroup { name, policy, mut members, when_down, hash_header, drained, .. } = group;
     if members.is_empty() {
         return Err(RoutingError::EmptyGroup { group: name });
     }
@@ -549,7 +572,7 @@ fn resolve_group(
             tier.push(ResolvedMember { trunk, weight: member.weight.get(), cost: member.cost });
         }
     }
-    Ok(ResolvedGroup { policy, when_down, tiers })
+    Ok(ResolvedGroup { policy, when_down, hash_header, drained, tiers })
 }
 
 fn resolve_route(
@@ -571,9 +594,7 @@ fn resolve_route(
         },
         Some(group) => return Err(RoutingError::TrunksAndGroup { prefix, group }),
         None if !route.has_trunks() => {
-            let policy = Policy::InOrder;
-            let when_down = WhenDown::Try;
-            groups.push(ResolvedGroup { policy, when_down, tiers: Vec::new() });
+            groups.push(ResolvedGroup::default());
             groups.len().saturating_sub(1)
         }
         None => {

@@ -3,7 +3,7 @@
 use holdline_deck::Price;
 use holdline_model::hash::{fnv1a, fnv1a_extend, mix};
 
-use super::{HashOver, Policy};
+use super::Policy;
 
 /// The properties of a trunk that policies compare.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,8 +57,10 @@ impl PolicyMemory {
                 }
             }
             Policy::BestQuality => self.by_quality(of),
-            Policy::Hash(HashOver::CallId | HashOver::Source | HashOver::User) => {
-                of.sort_by_cached_key(|trunk| std::cmp::Reverse(score(key, trunk)));
+            Policy::Hash(_) => {
+                of.sort_by_cached_key(|trunk| {
+                    std::cmp::Reverse(score(key, trunk.name, trunk.weight))
+                });
             }
         }
     }
@@ -132,12 +134,9 @@ fn share(of: &TrunkCandidate<'_>, other: &TrunkCandidate<'_>) -> u64 {
 
 /// Weighted rendezvous hashing (Thaler and Ravishankar). A trunk's score is the highest of `weight`
 /// hashes of the key and the trunk's name.
-fn score(key: &[u8], trunk: &TrunkCandidate<'_>) -> u64 {
-    let seed = fnv1a_extend(fnv1a(trunk.name.as_bytes()), key);
-    (0..u64::from(trunk.weight))
-        .map(|draw| mix(seed.wrapping_add(mix(draw + 1))))
-        .max()
-        .unwrap_or(0)
+pub(super) fn score(key: &[u8], name: impl AsRef<[u8]>, weight: u16) -> u64 {
+    let seed = fnv1a_extend(fnv1a(name.as_ref()), key);
+    (0..u64::from(weight)).map(|draw| mix(seed.wrapping_add(mix(draw + 1)))).max().unwrap_or(0)
 }
 
 /// Latencies are similar if they exceed the best by at most 1/`ABOUT_PART` of it plus `ABOUT_MS`.
@@ -249,7 +248,7 @@ mod tests {
     #[test]
     fn removing_a_trunk_moves_only_its_own_share() {
         let all = [trunk(0, "a", 1), trunk(1, "b", 1), trunk(2, "c", 2), trunk(3, "d", 1)];
-        let policy = Policy::Hash(HashOver::CallId);
+        let policy = Policy::Hash(crate::HashOver::CallId);
         let before = firsts(policy, &all, 4_000);
         let after = firsts(policy, &[all[0], all[1], all[2]], 4_000);
         let mut shares: BTreeMap<char, usize> = BTreeMap::new();

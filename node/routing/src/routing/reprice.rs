@@ -43,7 +43,9 @@ impl Routing {
             matches!(cdr.details.kind, Some(TransferKind::Inbound | TransferKind::Received));
         let is_emergency = cdr.decision.as_ref().is_some_and(|decision| decision.is_emergency);
         let is_sold = match cdr.pricing() {
-            _ if is_emergency || cdr.details.kind == Some(TransferKind::Surplus) => false,
+            _ if is_emergency || cdr.details.kind.is_some_and(TransferKind::is_further_leg) => {
+                false
+            }
             _ if is_inbound => deck.is_none(),
             Pricing::Rated(_) | Pricing::Unpriced => true,
             Pricing::NoDeck => cdr.trunk_out.as_ref().is_some_and(|trunk| self.is_carrier(trunk)),

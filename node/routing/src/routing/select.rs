@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use holdline_deck::Price;
 use holdline_model::{Cause, EndReason, Millis, Name, Target, limits};
+use holdline_sip::message::Message;
 use rand::SeedableRng as _;
 use rand_xoshiro::SplitMix64;
 
@@ -17,7 +18,8 @@ use super::order::{PolicyMemory, TrunkCandidate};
 use super::outbound::Exclusion;
 use super::parameters::{self, Author};
 use super::{
-    FoundRoute, HashOver, Policy, ResolvedMember, Routing, ServerSelection, Trunk, WhenDown,
+    FoundRoute, HashOver, Policy, ResolvedGroup, ResolvedMember, Routing, ServerSelection, Trunk,
+    WhenDown,
 };
 use crate::sips::{as_dialled, secured};
 use crate::trunks::{TrunkState, TrunksView};
@@ -29,6 +31,8 @@ pub struct TrunkRequest<'a> {
     pub uri: &'a str,
     /// The caller's Call-ID.
     pub call_id: &'a str,
+    /// The caller's INVITE, if it is still known.
+    pub invite: Option<&'a Message>,
     /// Source address of the call.
     pub source: IpAddr,
     /// Our address for the outbound leg.
@@ -157,7 +161,7 @@ impl Selector {
         };
         let [of_user, of_uri] = parameters::for_trunk(request.uri, author);
         let user = dialled.with_parameters(found.route.strip, &of_user);
-        let mut targets = self.targets(&usable, &user, request.local, names);
+        let mut targets = self.group_targets(found.group, &usable, &user, &number, request, names);
         targets.iter_mut().for_each(|target| target.uri.push_str(&of_uri));
         // An emergency number is not an E.164 number, so a deck's prefixes do not apply to it.
         for target in targets.iter_mut().filter(|_| !is_emergency) {
@@ -260,14 +264,9 @@ impl Selector {
                 return Err(TrunkChoice::Rejected(cause));
             }
         }
-        let key = key(found.group.policy, request, number);
         let reaches = |trunk: &Trunk| exclusion(trunk).is_none();
-        let by_cost = found.group.policy == Policy::LeastCost;
-        let cost = |member: &ResolvedMember| {
-            by_cost.then(|| routing.cost(member, number, &request.origin))?
-        };
         let SortedTrunks { mut usable, down, until } =
-            self.sort(routing, found, &key, &reaches, &cost);
+            self.sort(routing, found, number, request, &reaches);
         if usable.is_empty() && !is_emergency && found.group.when_down == WhenDown::Reject {
             return Err(TrunkChoice::AllDown { until });
         }
@@ -277,8 +276,23 @@ impl Selector {
         Ok(usable)
     }
 
-    /// Expands trunks into targets. The targets per trunk are limited, so that a trunk with many
-    /// addresses cannot displace the others.
+    /// Returns the eligible members of a group in failover order, with those that are down last.
+    pub(super) fn members_for<'a>(
+        &mut self,
+        routing: &'a Routing,
+        found: FoundRoute<'_>,
+        number: &str,
+        request: &TrunkRequest<'_>,
+        is_eligible: &dyn Fn(&Trunk) -> bool,
+    ) -> Vec<&'a Trunk> {
+        let SortedTrunks { usable, down, .. } =
+            self.sort(routing, found, number, request, is_eligible);
+        if let Some(first) = usable.first() {
+            *self.given.entry(first.name.clone()).or_default() += 1;
+        }
+        [usable, down].concat()
+    }
+
     fn targets(
         &mut self,
         trunks: &[&Trunk],
@@ -286,26 +300,56 @@ impl Selector {
         local: SocketAddr,
         names: &dyn Names,
     ) -> Vec<Target> {
-        let each = (limits::MAX_TARGETS / trunks.len().max(1)).clamp(1, MAX_TARGETS_OF_TRUNK);
-        let view = Arc::clone(&self.view);
-        let avoid = |address: SocketAddr| view.avoid.contains(&address);
-        let mut draw = ServerSelection { names, avoid: &avoid, rng: &mut self.rng };
-        let targets = trunks.iter().flat_map(|trunk| trunk.targets(user, local, &mut draw, each));
-        targets.take(limits::MAX_TARGETS).collect()
+        let avoid = Some(&self.view.avoid);
+        expand(
+            trunks,
+            user,
+            local,
+            ServerSelection { avoid, ..ServerSelection::new(names, &mut self.rng) },
+        )
+    }
+
+    /// Like [`Self::targets`], for members of a group. Its hash and its drained servers also apply to
+    /// the addresses of a host name.
+    pub(super) fn group_targets(
+        &mut self,
+        group: &ResolvedGroup,
+        trunks: &[&Trunk],
+        user: &str,
+        number: &str,
+        request: &TrunkRequest<'_>,
+        names: &dyn Names,
+    ) -> Vec<Target> {
+        let key = key(group, request, number);
+        let selection = ServerSelection {
+            avoid: Some(&self.view.avoid),
+            drained: if request.is_emergency { &[] } else { &group.drained },
+            key: key.as_deref(),
+            ..ServerSelection::new(names, &mut self.rng)
+        };
+        expand(trunks, user, request.local, selection)
     }
 
     fn sort<'a>(
         &mut self,
         routing: &'a Routing,
         found: FoundRoute<'_>,
-        key: &[u8],
-        reaches: &dyn Fn(&Trunk) -> bool,
-        cost: &dyn Fn(&ResolvedMember) -> Option<Price>,
+        number: &str,
+        request: &TrunkRequest<'_>,
+        is_eligible: &dyn Fn(&Trunk) -> bool,
     ) -> SortedTrunks<'a> {
+        let key = key(found.group, request, number).unwrap_or_default();
+        let reaches = |trunk: &Trunk| {
+            is_eligible(trunk) && (request.is_emergency || !found.group.has_drained_member(trunk))
+        };
+        let by_cost = found.group.policy == Policy::LeastCost;
+        let cost = |member: &ResolvedMember| {
+            by_cost.then(|| routing.cost(member, number, &request.origin))?
+        };
         let mut sorted = SortedTrunks::default();
         for (tier, members) in found.group.tiers.iter().enumerate() {
             let (mut usable, mut down) =
-                self.candidates(routing, members, reaches, cost, &mut sorted);
+                self.candidates(routing, members, &reaches, &cost, &mut sorted);
             let seed = self.seed;
             let turn = self.turns.entry((found.index, tier));
             let turn = turn.or_insert_with(|| PolicyMemory::starting(seed));
@@ -314,7 +358,7 @@ impl Selector {
             };
             // If no trunk is usable, those that are down may be tried anyway, in policy order.
             let ordered = if usable.is_empty() { &mut down } else { &mut usable };
-            turn.order(found.group.policy, key, ordered);
+            turn.order(found.group.policy, &key, ordered);
             sorted.usable.extend(usable.iter().filter_map(trunk_at));
             sorted.down.extend(down.iter().filter_map(trunk_at));
         }
@@ -363,20 +407,32 @@ impl Selector {
     }
 }
 
-/// Returns the hash key for the policy.
-fn key(policy: Policy, request: &TrunkRequest<'_>, number: &str) -> Vec<u8> {
-    match policy {
-        Policy::Hash(HashOver::CallId) => request.call_id.as_bytes().to_vec(),
-        Policy::Hash(HashOver::Source) => request.source.to_canonical().to_string().into_bytes(),
-        Policy::Hash(HashOver::User) => number.as_bytes().to_vec(),
-        Policy::InOrder
-        | Policy::RoundRobin
-        | Policy::Weighted
-        | Policy::LeastCalls
-        | Policy::LeastCost
-        | Policy::BestQuality
-        | Policy::LowestLatency => Vec::new(),
-    }
+/// Expands trunks into targets. The targets per trunk are limited, so that a trunk with many
+/// addresses cannot displace the others.
+fn expand(
+    trunks: &[&Trunk],
+    user: &str,
+    local: SocketAddr,
+    mut selection: ServerSelection<'_>,
+) -> Vec<Target> {
+    let each = (limits::MAX_TARGETS / trunks.len().max(1)).clamp(1, MAX_TARGETS_OF_TRUNK);
+    let targets = trunks.iter().flat_map(|trunk| trunk.targets(user, local, &mut selection, each));
+    targets.take(limits::MAX_TARGETS).collect()
+}
+
+/// Returns the key of a call, if its group places calls by hash.
+fn key(group: &ResolvedGroup, request: &TrunkRequest<'_>, number: &str) -> Option<Vec<u8>> {
+    let Policy::Hash(over) = group.policy else { return None };
+    let call_id = request.call_id.as_bytes();
+    Some(match over {
+        HashOver::CallId => call_id.to_vec(),
+        HashOver::Source => request.source.to_canonical().to_string().into_bytes(),
+        HashOver::User => number.as_bytes().to_vec(),
+        HashOver::Header => {
+            let value = request.invite.and_then(|invite| invite.header_named(&group.hash_header));
+            value.unwrap_or(call_id).to_vec()
+        }
+    })
 }
 
 /// Maximum number of addresses of one trunk that a call tries.

@@ -1,15 +1,17 @@
 //! Trunks and their addresses.
 
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::Arc;
 
 use holdline_model::{Flow, Name, Target, Transport, TrunkTerms, limits};
-use holdline_sip::locate::{LocateRequest, Location, ServerAddress};
+use holdline_sip::locate::{LocateRequest, ServerAddress};
 use holdline_sip::message::Uri;
 use rand::RngExt as _;
 use rand_xoshiro::SplitMix64;
 
-use super::{Dialled, ReferPolicy, with_number};
+use super::order::score;
+use super::{Dialled, Drained, ReferPolicy, with_number};
 use crate::routing::{Cidr, PeerSecret, RedirectPolicy, TrunkAuth, TrunkPolicy, Trust};
 use crate::sender::Sender;
 use crate::{Listeners, Names, TrunkAddress};
@@ -337,20 +339,38 @@ pub(super) fn prefixed_number(uri: &str) -> Option<String> {
 /// The inputs for ordering a host name's addresses for one call.
 pub(crate) struct ServerSelection<'a> {
     pub(crate) names: &'a dyn Names,
-    /// Returns true for an address that failed recently.
-    pub(crate) avoid: &'a dyn Fn(SocketAddr) -> bool,
+    /// The addresses that failed recently.
+    pub(crate) avoid: Option<&'a BTreeSet<SocketAddr>>,
+    pub(crate) drained: &'a [Drained],
+    /// The call's key, if addresses are chosen by its hash and not at random.
+    pub(crate) key: Option<&'a [u8]>,
     pub(crate) rng: &'a mut SplitMix64,
 }
 
-impl ServerSelection<'_> {
+impl<'a> ServerSelection<'a> {
+    pub(crate) fn new(names: &'a dyn Names, rng: &'a mut SplitMix64) -> Self {
+        Self { names, avoid: None, drained: &[], key: None, rng }
+    }
+
     fn servers(&mut self, host: &LocateRequest) -> Vec<ServerAddress> {
-        let location: Arc<Location> = match self.names.location(host) {
-            Some(location) => location,
-            None => return Vec::new(),
+        let Some(location) = self.names.location(host) else { return Vec::new() };
+        let mut servers = match self.key {
+            Some(key) => location.ordered_by(|server| Reverse(address_score(key, server.address))),
+            None => {
+                let mut roll = |most: u32| self.rng.random_range(0..=most);
+                location.draw(limits::MAX_TARGETS + self.drained.len(), &mut roll)
+            }
         };
-        let mut roll = |most: u32| self.rng.random_range(0..=most);
-        let mut servers = location.draw(limits::MAX_TARGETS, &mut roll);
-        servers.sort_by_key(|server| (self.avoid)(server.address));
+        servers.retain(|server| !self.drained.iter().any(|drained| drained.is_at(server.address)));
+        servers.sort_by_key(|server| self.avoid.is_some_and(|all| all.contains(&server.address)));
         servers
     }
+}
+
+fn address_score(key: &[u8], address: SocketAddr) -> u64 {
+    let host = match address.ip() {
+        IpAddr::V4(ip) => ip.to_ipv6_mapped(),
+        IpAddr::V6(ip) => ip,
+    };
+    score(key, (host.to_bits() ^ (u128::from(address.port()) << 48)).to_be_bytes(), 1)
 }

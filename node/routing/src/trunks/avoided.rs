@@ -20,7 +20,7 @@ impl AvoidedAddresses {
     /// Records the outcome of a call.
     pub(super) fn record(&mut self, now: Millis, outcome: &CallOutcome) {
         match outcome.result {
-            InviteOutcome::AddressFailed => {
+            InviteOutcome::AddressFailed | InviteOutcome::Dead => {
                 if self.until.len() >= MAX_AVOIDED && !self.until.contains_key(&outcome.peer) {
                     let first = self.until.iter().min_by_key(|(_, until)| **until);
                     if let Some(first) = first.map(|(peer, _)| *peer) {

@@ -108,6 +108,13 @@ impl Breaker {
             InviteOutcome::TimedOut | InviteOutcome::Unreachable => {
                 self.failed(now, options, tried_at, None, rng)
             }
+            InviteOutcome::Dead => {
+                if let BreakerState::Closed { .. } = self.state {
+                    let failures = options.failures.get();
+                    self.state = BreakerState::Closed { failures, only: None };
+                }
+                self.failed(now, options, tried_at, None, rng)
+            }
         }
     }
 
@@ -340,6 +347,13 @@ mod tests {
         }
         assert_eq!(bench.state(), "up");
         assert!(bench.record(FAILED));
+        assert_eq!(bench.state(), "down");
+    }
+
+    #[test]
+    fn a_trunk_that_is_found_dead_during_a_call_is_down_at_once() {
+        let mut bench = Bench::new();
+        assert!(bench.record(InviteOutcome::Dead));
         assert_eq!(bench.state(), "down");
     }
 

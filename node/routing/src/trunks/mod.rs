@@ -50,6 +50,7 @@ use crate::{Listeners, TrunkAddress, TrunkLocal};
 pub use options::{BreakerOptions, ProbeOptions, TrunkOptions};
 pub use outcome::{CallOutcome, InviteOutcome};
 pub use probe_id::ProbeId;
+pub use probe_message::probe_request;
 pub use reachability::Reachability;
 pub use report::{InvalidReport, TrunkReport};
 pub use view::{TrunkHealth, TrunkState, TrunkTrials, TrunksView};
@@ -470,7 +471,8 @@ impl Trunks {
             let id = ProbeId { node: self.me, number: self.id_rng.next_u64() };
             let flow = Flow::new(transport, local, peer).of_trunk(name);
             let contact = self.listeners.contact(flow, ours.advertise.as_ref());
-            let message = probe_message::probe(id, &contact, &entry.host);
+            let uri = format!("sip:{}", entry.host);
+            let message = probe_request(&uri, &contact, &id.to_string(), &id.call_id(), id.number);
             entry.probe.send(now, probe, *timers, transport.is_reliable(), id.number, message);
             entry.probe_flow = Some(flow);
         }

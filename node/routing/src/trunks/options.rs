@@ -59,7 +59,8 @@ impl BreakerOptions {
             InviteOutcome::TimedOut
             | InviteOutcome::Slow
             | InviteOutcome::Unreachable
-            | InviteOutcome::AddressFailed => true,
+            | InviteOutcome::AddressFailed
+            | InviteOutcome::Dead => true,
             InviteOutcome::First { .. } | InviteOutcome::Progress => false,
         }
     }

@@ -43,4 +43,6 @@ pub enum InviteOutcome {
     Unreachable,
     /// This address failed, and the call continues with another address of the same trunk.
     AddressFailed,
+    /// No INVITE was sent: the trunk has calls, and has stopped responding to the probes for them.
+    Dead,
 }

@@ -13,6 +13,7 @@ impl Quality {
             // Not a final outcome: the call continues on this trunk, or the caller cancelled.
             InviteOutcome::First { .. }
             | InviteOutcome::AddressFailed
+            | InviteOutcome::Dead
             | InviteOutcome::Failed { status: 401 | 407 | 422 | 487, .. } => return,
             InviteOutcome::TimedOut
             | InviteOutcome::Slow

@@ -85,7 +85,8 @@ impl World {
         }
         let policy = POLICIES[rng.random_range(0..POLICIES.len())];
         let when_down = if rng.random() { WhenDown::Try } else { WhenDown::Reject };
-        let group = TrunkGroup { name: "g".into(), policy, members, when_down };
+        let group =
+            TrunkGroup { name: "g".into(), policy, members, when_down, ..TrunkGroup::default() };
         let route = Route { group: Some("g".into()), ..Route::default() };
         let nodes = (0..3).map(|id| {
             let health =
@@ -123,6 +124,7 @@ impl World {
 
     fn targets(&mut self, node: usize) -> Vec<holdline_model::Target> {
         let request = TrunkRequest {
+            invite: None,
             uri: "sip:1@h",
             call_id: &self.rng.next_u64().to_string(),
             source: local().ip(),

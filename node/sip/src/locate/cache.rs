@@ -40,7 +40,7 @@ impl Default for CacheOptions {
             min_ttl: Duration::from_secs(2),
             stale: Duration::from_secs(3_600),
             retry: Duration::from_secs(5),
-            capacity: 4_096,
+            capacity: 8_192,
         }
     }
 }

@@ -62,6 +62,17 @@ impl Location {
         addresses
     }
 
+    /// Returns all addresses. Groups are taken in order, and the addresses of each by `key`.
+    pub fn ordered_by<K: Ord>(&self, key: impl Fn(&ServerAddress) -> K) -> Vec<ServerAddress> {
+        let mut addresses = Vec::new();
+        for group in &self.groups {
+            let first = addresses.len();
+            addresses.extend(group.iter().flat_map(LocatedServer::all));
+            addresses[first..].sort_by_cached_key(&key);
+        }
+        addresses
+    }
+
     /// Returns all addresses in their stored order.
     pub fn addresses(&self) -> impl Iterator<Item = ServerAddress> + '_ {
         self.groups.iter().flatten().flat_map(LocatedServer::all)
@@ -79,6 +90,11 @@ impl Location {
 /// 2782).
 fn select(left: &[&LocatedServer], rng: &mut impl FnMut(u32) -> u32) -> usize {
     let total: u32 = left.iter().map(|server| u32::from(server.weight)).sum();
+    // Equal servers may all have weight 0, and must still share the calls.
+    if total == 0 && left.len() > 1 {
+        let last = u32::try_from(left.len() - 1).unwrap_or(0);
+        return usize::try_from(rng(last).min(last)).unwrap_or(0);
+    }
     let roll = rng(total);
     let mut sum = 0;
     let reaches = |server: &&LocatedServer| {

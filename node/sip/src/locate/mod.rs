@@ -26,4 +26,4 @@ pub use cache::{CacheOptions, DnsCache, DnsReply};
 pub use location::{LocatedServer, Location, ServerAddress};
 pub use record::{CacheLookup, DnsAnswer, DnsQuery, DnsRecordKind, DnsView, Naptr, Srv};
 pub use request::{InvalidHost, LocateRequest};
-pub use resolve::{LocateCapabilities, LocateError, LocateStep, locate};
+pub use resolve::{LocateCapabilities, LocateError, LocateLimits, LocateStep, locate};

@@ -20,6 +20,22 @@ pub struct LocateCapabilities {
     pub v6: bool,
 }
 
+/// How many records of a name are used.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LocateLimits {
+    /// SRV records per name.
+    servers: usize,
+    /// Addresses per host.
+    addresses: usize,
+}
+
+impl LocateLimits {
+    /// For a name that a peer or a tenant has chosen.
+    pub const PEER: Self = Self { servers: 16, addresses: 8 };
+    /// For a name in the operator's configuration, which may stand for a server farm.
+    pub const FARM: Self = Self { servers: 1_000, addresses: 1_000 };
+}
+
 /// The progress of a resolution.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LocateStep {
@@ -61,11 +77,13 @@ pub enum LocateError {
 pub fn locate(
     request: &LocateRequest,
     capabilities: &LocateCapabilities,
+    limits: LocateLimits,
     cached: &impl DnsView,
 ) -> LocateStep {
     let mut resolution = Resolution {
         request,
         capabilities,
+        limits,
         cached,
         missing: Vec::new(),
         not_found: Vec::new(),
@@ -85,6 +103,7 @@ pub fn locate(
 struct Resolution<'a, K> {
     request: &'a LocateRequest,
     capabilities: &'a LocateCapabilities,
+    limits: LocateLimits,
     cached: &'a K,
     missing: Vec<DnsQuery>,
     not_found: Vec<String>,
@@ -218,7 +237,7 @@ impl<K: DnsView> Resolution<'_, K> {
             let key = |srv: &Srv| (srv.priority, srv.target.clone(), srv.port);
             key(a).cmp(&key(b))
         });
-        records.truncate(MAX_SERVERS);
+        records.truncate(self.limits.servers);
         let mut groups = Groups::new();
         let mut priority = None;
         for Srv { priority: of, weight, port, target } in records {
@@ -270,7 +289,7 @@ impl<K: DnsView> Resolution<'_, K> {
         usable.retain(|ip| if ip.is_ipv4() { self.capabilities.v4 } else { self.capabilities.v6 });
         usable.sort_unstable();
         usable.dedup();
-        usable.truncate(MAX_ADDRESSES);
+        usable.truncate(self.limits.addresses);
         if usable.is_empty() && !all.is_empty() {
             let request = self.request.to_string();
             let query = query.to_string();
@@ -335,9 +354,3 @@ fn srv_name(transport: Transport, host: &str) -> String {
     };
     format!("{prefix}.{host}")
 }
-
-/// The maximum number of SRV records used per name.
-const MAX_SERVERS: usize = 16;
-
-/// The maximum number of addresses used per host.
-const MAX_ADDRESSES: usize = 8;

@@ -77,7 +77,7 @@ pub use error::{ParseError, ParseErrorKind};
 pub use header_name::HeaderName;
 pub use identity::Identity;
 pub use method::Method;
-pub use quoted::quoted_invite;
+pub use quoted::quoted_branch;
 pub use reason::reason_phrase;
 pub use received::ReceivedRequest;
 pub use response_fields::ResponseFields;

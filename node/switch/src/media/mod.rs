@@ -35,7 +35,7 @@ use holdline_call::MediaRelay;
 use holdline_cluster::ownership::SlotTable;
 use holdline_media::protocol::{FromRelay, RejectedSource, ToRelay};
 use holdline_model::media::{MediaState, Observed};
-use holdline_model::{CallId, CallRecord, NodeUp, SlotId};
+use holdline_model::{CallId, CallRecord, Format, NodeUp, SlotId};
 use holdline_raft::{Action, AppliedEffect, Subscription};
 use holdline_sdp::MediaKeys;
 use holdline_storage::{StateError, StateReader};
@@ -347,6 +347,7 @@ impl Supervisor {
                 Observed::Pressed(digit) => self.audio.press(report.call, digit),
                 // Only the node may number events and name a generation.
                 Observed::Audio { .. } => {}
+                Observed::Silence(_) if self.state.format() < Format::V2 => {}
                 _ => {
                     holdline_media::encrypt_keys(&self.keys.secret, &mut report);
                     self.reports.push(report);

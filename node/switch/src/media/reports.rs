@@ -46,6 +46,7 @@ enum Subject {
     Latch(LegId, u8),
     AudioEvent,
     Timeout,
+    Silence(LegId),
     Position(PlaybackId),
     Quality,
 }
@@ -135,6 +136,7 @@ const fn subject(report: &MediaReport) -> Option<Subject> {
         Observed::Keys { leg, stream, .. } => Some(Subject::Keys(leg, stream)),
         Observed::Latched { leg, stream, .. } => Some(Subject::Latch(leg, stream)),
         Observed::TimedOut { .. } => Some(Subject::Timeout),
+        Observed::Silence(silence) => Some(Subject::Silence(silence.leg)),
         Observed::Quality { .. } => Some(Subject::Quality),
         Observed::Audio { report: AudioReport::Event { .. }, .. } => Some(Subject::AudioEvent),
         Observed::Audio { report: AudioReport::Progress { id, .. }, .. } => {

@@ -15,7 +15,7 @@ use holdline_model::program::{CallError, Fetch, NewCall, Order};
 use holdline_model::recording::RecordingOrder;
 use holdline_model::{
     Aor, CallChange, CallCommand, CallId, CallIdentifier, Cause, EndReason, Epoch, Flow,
-    IdentifierKind, Millis, Name, Relocation, Reply, SlotId,
+    IdentifierKind, Millis, Name, Relocation, Reply, SlotId, TransferKind,
 };
 use holdline_sip::message::{Message, Method};
 use holdline_trace::{
@@ -343,6 +343,10 @@ impl TraceTap {
                 self.remark(now, *call, format!("recording failed: {cause}"));
             }
             Event::VerbStarted { call, step } => self.note_script(now, engine, *call, step.clone()),
+            Event::Transfer { call, kind: TransferKind::Rescue, outcome } => {
+                let text = format!("the callee is dead; rescue {}", outcome.as_str());
+                self.remark(now, *call, text);
+            }
             Event::Transfer { call, outcome: TransferOutcome::Failed, .. } => {
                 let record = engine.record(*call);
                 let party = record.as_deref().and_then(|record| record.charged().last());

@@ -10,7 +10,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use holdline_sip::locate::{
     CacheLookup, CacheOptions, DnsCache, DnsQuery, DnsReply, DnsView, LocateCapabilities,
-    LocateError, LocateRequest, LocateStep, Location, locate,
+    LocateError, LocateLimits, LocateRequest, LocateStep, Location, locate,
 };
 use holdline_types::Millis;
 use parking_lot::{Mutex, RwLock};
@@ -230,8 +230,8 @@ impl Locator {
         self.inner.state.lock().found.get(request).is_some_and(|found| now < found.until)
     }
 
-    /// Resolves a host. Cached records that remain valid for longer than `ahead` are not queried
-    /// again. Cancel-safe: queries already started still populate the cache.
+    /// Resolves a host of the document. Cached records that remain valid for longer than `ahead` are not
+    /// queried again. Cancel-safe: queries already started still populate the cache.
     ///
     /// # Errors
     /// Fails if the host does not resolve. The error names the records that were queried.
@@ -240,7 +240,7 @@ impl Locator {
         request: &LocateRequest,
         ahead: Duration,
     ) -> Result<Arc<Location>, LocateError> {
-        self.find_within(request, ahead, None).await
+        self.find_within(request, ahead, LocateLimits::FARM, None).await
     }
 
     /// Like [`Self::find`], for a host that a peer has chosen, and whose name servers may therefore
@@ -254,7 +254,10 @@ impl Locator {
         request: &LocateRequest,
     ) -> Result<Arc<Location>, LocateError> {
         let share = self.inner.state.lock().share_of(peer);
-        self.find_within(request, Duration::ZERO, Some(&share)).await
+        // The result replaces the cached one, which must stay complete for a trunk.
+        let is_trunk = self.document_hosts().get(request).is_some();
+        let limits = if is_trunk { LocateLimits::FARM } else { LocateLimits::PEER };
+        self.find_within(request, Duration::ZERO, limits, Some(&share)).await
     }
 
     /// Resolves a host without using the cache or the queue of other lookups. The caller must limit how
@@ -271,7 +274,7 @@ impl Locator {
             shared.tasks.clone(),
             shared.stop.clone(),
         );
-        let outcome = own.find(request, Duration::ZERO).await;
+        let outcome = own.find_within(request, Duration::ZERO, LocateLimits::PEER, None).await;
         let until = own.inner.state.lock().found.get(request).map(|found| found.until);
         (outcome, Duration::from_millis(until.map_or(0, |until| until.since(own.inner.now()))))
     }
@@ -280,26 +283,29 @@ impl Locator {
         &self,
         request: &LocateRequest,
         ahead: Duration,
+        limits: LocateLimits,
         share: Option<&Arc<()>>,
     ) -> Result<Arc<Location>, LocateError> {
         for _ in 0..MAX_ROUNDS {
-            let queries = match self.inner.resolve(request, ahead) {
+            let queries = match self.inner.resolve(request, limits, ahead) {
                 Ok(outcome) => return outcome,
                 Err(queries) => queries,
             };
-            let first = queries.first().map(ToString::to_string).unwrap_or_default();
-            let pending: Option<Vec<_>> =
-                queries.into_iter().map(|query| self.query(query, share)).collect();
-            let Some(pending) = pending else {
-                let request = request.to_string();
-                let reason = "too many DNS queries are pending".into();
-                return Err(LocateError::Failed { request, query: first, reason });
-            };
-            join_all(pending.into_iter().map(|mut end| async move {
-                // `changed` fails once the query task drops the sender, which signals completion.
-                while end.changed().await.is_ok() {}
-            }))
-            .await;
+            for queries in queries.chunks(MAX_QUERIES_AT_ONCE) {
+                let pending: Option<Vec<_>> =
+                    queries.iter().map(|query| self.query(query.clone(), share)).collect();
+                let Some(pending) = pending else {
+                    let request = request.to_string();
+                    let query = queries.first().map(ToString::to_string).unwrap_or_default();
+                    let reason = "too many DNS queries are pending".into();
+                    return Err(LocateError::Failed { request, query, reason });
+                };
+                join_all(pending.into_iter().map(|mut end| async move {
+                    // `changed` fails once the query task drops the sender, which signals completion.
+                    while end.changed().await.is_ok() {}
+                }))
+                .await;
+            }
         }
         let request = request.to_string();
         let query = "the DNS records".to_owned();
@@ -370,6 +376,7 @@ impl LocatorShared {
     fn resolve(
         &self,
         request: &LocateRequest,
+        limits: LocateLimits,
         ahead: Duration,
     ) -> Result<Result<Arc<Location>, LocateError>, Vec<DnsQuery>> {
         let now = self.now();
@@ -377,7 +384,7 @@ impl LocatorShared {
         let (outcome, queries) = {
             let cached =
                 RecordedLookups { cached: state.cache.at(now, ahead), queries: RefCell::default() };
-            match locate(request, &self.capabilities, &cached) {
+            match locate(request, &self.capabilities, limits, &cached) {
                 LocateStep::Query(queries) => return Err(queries),
                 LocateStep::Done(outcome) => (outcome.map(Arc::new), cached.queries.into_inner()),
             }
@@ -433,3 +440,6 @@ impl fmt::Debug for Locator {
 
 /// Resolution takes three rounds (NAPTR, SRV, A/AAAA), plus more if records expire in between.
 const MAX_ROUNDS: usize = 8;
+
+/// The queries that one lookup has in flight. The SRV targets of a farm must not fill the queue.
+const MAX_QUERIES_AT_ONCE: usize = 32;

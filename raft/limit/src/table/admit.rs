@@ -218,7 +218,7 @@ impl LimitTable {
         index: u16,
         is_new_party: bool,
     ) -> Result<(), LimitRejection> {
-        let party = record.charged_party(LegId::Outbound(index));
+        let party = record.paying_party(LegId::Outbound(index));
         let tenant = party.map_or(&record.admission.tenant, |party| &party.charge.tenant);
         let demand = party.map_or(&record.admission.demand, |party| &party.charge.demand);
         let is_exempt = party.is_none() && record.admission.demand.bypasses_limits();

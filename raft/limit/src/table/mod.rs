@@ -270,7 +270,7 @@ impl LimitTable {
 
     fn attempt_at(&self, record: &CallRecord, index: u16) -> Option<LimitRejection> {
         let trunk_out = record.targets.get(usize::from(index)).map(|target| target.trunk.as_str());
-        if let Some(party) = record.charged_party(LegId::Outbound(index)) {
+        if let Some(party) = record.paying_party(LegId::Outbound(index)) {
             let request = AdmissionRequest::of_charge(&party.charge);
             return self.check_concurrent(record.call, Some(party.tried.start), request, trunk_out);
         }

@@ -185,7 +185,7 @@ impl CallRecord {
                 Some(leg) if leg.id == end.leg => None,
                 Some(leg) => {
                     end.leg = leg.id;
-                    self.charged_party(leg.id).map(|party| &party.charge.tenant)
+                    self.paying_party(leg.id).map(|party| &party.charge.tenant)
                 }
                 None if self.scripted_side() == Some(end.side) => {
                     self.program.as_deref().map(|program| &program.tenant)

@@ -56,6 +56,12 @@ impl Dial {
     pub fn is_scripted(&self) -> bool {
         self.transfer.as_ref().is_some_and(|transfer| transfer.is(TransferKind::Dial))
     }
+
+    /// Returns whether this party is to replace a callee that has died.
+    #[must_use]
+    pub fn is_rescue(&self) -> bool {
+        self.transfer.as_ref().is_some_and(|transfer| transfer.is(TransferKind::Rescue))
+    }
 }
 
 /// A failure response that may become the outcome of dialing.

@@ -76,9 +76,9 @@ end_reasons! {
     AckTimeout = "ack_timeout", "ACK timeout";
     /// The 2xx response to a re-INVITE was not acknowledged (status 408).
     ReinviteAckTimeout = "reinvite_ack_timeout", "re-INVITE ACK timeout";
-    /// An in-dialog request to the caller failed with 481 or 408, or timed out.
+    /// The caller has lost its dialog (status 481), or is dead: it has stopped responding (408).
     CallerGone = "caller_gone", "the caller's dialog no longer exists";
-    /// An in-dialog request to the callee failed with 481 or 408, or timed out.
+    /// The callee has lost its dialog (status 481), or is dead: it has stopped responding (408).
     CalleeGone = "callee_gone", "the callee's dialog no longer exists";
     /// The caller sent the INVITE again to another address, because the first was no longer served (status 487). The retry has its own CDR.
     Replaced = "replaced", "replaced by a retry at another address";

@@ -63,6 +63,9 @@ pub enum TransferKind {
     /// The call as the tenant to which a carrier delivers it owns it. Only a [`crate::SideCharge`] has this
     /// kind, and that has no price and no CDR. Format 2.
     Received,
+    /// In place of a callee that has died. The party is a further leg of the call: it has a cost, but no
+    /// price, and counts toward no further limit of the caller. Format 2.
+    Rescue,
 }
 
 impl TransferKind {
@@ -76,7 +79,14 @@ impl TransferKind {
             Self::Surplus => "surplus",
             Self::Inbound | Self::Received => "inbound",
             Self::Caller => "caller",
+            Self::Rescue => "rescue",
         }
+    }
+
+    /// Returns whether a CDR of this kind describes one more leg of a call that has its own CDR.
+    #[must_use]
+    pub const fn is_further_leg(self) -> bool {
+        matches!(self, Self::Surplus | Self::Rescue)
     }
 }
 
@@ -217,6 +227,12 @@ pub struct Transfers {
 }
 
 impl ChargedParty {
+    /// Returns whether it was dialed in place of a callee that had died.
+    #[must_use]
+    pub fn is_rescue(&self) -> bool {
+        self.charge.kind == TransferKind::Rescue
+    }
+
     /// Returns the target that answered, or else the last one that was tried.
     #[must_use]
     pub fn leg(&self) -> LegId {
@@ -263,6 +279,32 @@ impl CallRecord {
         self.charged().iter().find(|party| party.has(leg))
     }
 
+    /// Like [`Self::charged_party`], unless the party only continues the call after a rescue.
+    #[must_use]
+    pub fn paying_party(&self, leg: LegId) -> Option<&ChargedParty> {
+        self.charged_party(leg).filter(|party| !party.is_rescue())
+    }
+
+    /// Returns how many parties have been dialed to rescue the call.
+    #[must_use]
+    pub fn rescues(&self) -> usize {
+        self.charged().iter().filter(|party| party.is_rescue()).count()
+    }
+
+    /// Returns the party that was dialed last, if that was to rescue the call.
+    #[must_use]
+    pub fn last_rescue(&self) -> Option<&ChargedParty> {
+        self.charged().last().filter(|party| party.is_rescue())
+    }
+
+    /// Returns the leg of a dead callee while another party is being dialed in its place.
+    #[must_use]
+    pub fn rescued_leg(&self) -> Option<LegId> {
+        let is_rescuing =
+            self.is_dialing() && self.last_rescue().is_some_and(|party| party.is_active);
+        self.end_leg(Side::Callee).filter(|_| is_rescuing)
+    }
+
     /// Returns the callee for which the caller is billed. A call that was handed to an application
     /// has none, because each of its parties has its own CDR.
     #[must_use]
@@ -304,12 +346,14 @@ impl CallRecord {
     }
 
     /// Returns whether a BYE on a leg is recorded without ending the call: its peer is being replaced,
-    /// or has been and is still being notified.
+    /// or has been and is still being notified. A callee that was taken for dead ends the call, though.
     #[must_use]
     pub fn may_leave(&self, id: LegId) -> bool {
         match (self.leg(id).map(|leg| leg.state), &self.controller) {
             (Some(LegState::Connected), Controller::Join(side)) => {
-                self.phase == Phase::Confirmed && self.end_leg(*side) == Some(id)
+                self.phase == Phase::Confirmed
+                    && self.end_leg(*side) == Some(id)
+                    && self.rescued_leg().is_none()
             }
             (Some(LegState::Releasing), _) => self.is_notifying(id),
             _ => false,

@@ -7,6 +7,7 @@
 mod audio;
 mod menu;
 mod play;
+mod rescue;
 mod screen;
 mod summary;
 

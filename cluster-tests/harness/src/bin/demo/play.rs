@@ -1,4 +1,4 @@
-//! Runs the seven phases, with one kill each, then those with audio and with a menu, and verifies the results.
+//! Runs the seven phases, with one kill each, then those with audio, a menu and a server farm, and verifies the results.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use tokio::time::Instant;
 
 use super::screen::Screen;
 use super::summary::{Row, Summary};
-use super::{audio, menu};
+use super::{audio, menu, rescue};
 
 /// Places SIP calls through three Holdline nodes on loopback, kills the node that owns them in each
 /// call phase, and counts harmed calls.
@@ -48,8 +48,9 @@ The caller and the callee are independent user agents that share no code with Ho
 In each of seven call phases, the node that owns the calls is killed with SIGKILL. Another node takes over
 its IP address and its calls, the calls run to completion, and the killed node is restarted.
 The demo compares the messages seen by both parties with the call detail records (CDRs).
-Finally, it kills the node that relays the audio of a call, and measures how much each side missed,
-and it kills the node that plays a voice menu, which then continues.";
+Finally, it kills the node that relays the audio of a call, and measures how much each side missed.
+It kills the node that plays a voice menu, which then continues, and the server that has answered a call,
+which another server then takes.";
 
 /// Runs the demo. Returns true if no call was harmed and all checks passed.
 pub(crate) async fn play(args: &Args, seed: u32, screen: &Screen) -> Result<bool> {
@@ -59,7 +60,7 @@ pub(crate) async fn play(args: &Args, seed: u32, screen: &Screen) -> Result<bool
     let site = Site::exactly(NETWORK, NODES)
         .context("another demo or `holdline dev` may be running on these addresses")?;
     let application = VoiceApplication::start(menu::DOCUMENTS).await?;
-    let more = audio::config(&site) + &menu::config(&site, &application);
+    let more = audio::config(&site) + &menu::config(&site, &application) + &rescue::config(&site);
     let options = ClusterOptions { name: "demo".into(), more, ..ClusterOptions::default() };
     let mut stage = Stage::open_at(site, &options, u64::from(seed))?;
     screen.step("Starting three nodes");
@@ -122,6 +123,7 @@ async fn phases(
     screen.line(&sentence);
     summary.audio_gap = gap;
     screen.line(&menu::play(stage, application, screen).await.context("the phase with a menu")?);
+    screen.line(&rescue::play(stage, screen).await.context("the phase with a server farm")?);
     screen.clear();
     for line in summary.lines(args.verbose) {
         screen.line(&line);

@@ -43,8 +43,10 @@ pub(super) fn of(
     if !(is_end || is_departure) || cx.env.format < Format::V2 {
         return Closing::default();
     }
+    let last_sign = cx.agenda.last_sign.filter(|(leg, _)| cx.record.side_of(*leg).is_some());
+    let after_gap = priced_until(cx, trigger, arrived);
     Closing {
-        priced_until: priced_until(cx, trigger, arrived),
+        priced_until: after_gap.into_iter().chain(last_sign.map(|(_, at)| at)).min(),
         rejects_offers: is_end && cx.record.has_open_offer(),
     }
 }
@@ -73,6 +75,11 @@ fn priced_until(cx: &Scope<'_>, trigger: Option<&CallEvent>, arrived: Millis) ->
         return Some(earliest);
     };
     Some(cx.state(*from).map_or(earliest, |state| earliest.max(state.peer.alive_at)))
+}
+
+/// Returns whether a party that has lost its dialog may have sent a BYE that a gap has hidden.
+pub(in crate::controller) fn may_have_hung_up(cx: &Scope<'_>, leg: LegId) -> bool {
+    earliest_hangup(cx, leg, Some(&CallEvent::Gone(leg, 481)), cx.now).is_some()
 }
 
 fn earliest_hangup(

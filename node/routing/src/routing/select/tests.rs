@@ -32,7 +32,8 @@ fn member(trunk: &str, weight: u16, priority: u16) -> GroupMember {
 fn routing(policy: Policy, when_down: WhenDown) -> Routing {
     let trunks = vec![trunk("a", 1), trunk("b", 2), trunk("spare", 3)];
     let members = vec![member("spare", 1, 2), member("a", 1, 1), member("b", 1, 1)];
-    let group = TrunkGroup { name: "out".into(), policy, members, when_down };
+    let group =
+        TrunkGroup { name: "out".into(), policy, members, when_down, ..TrunkGroup::default() };
     let route = |prefix: &str, emergency| Route {
         prefix: prefix.into(),
         group: Some("out".into()),
@@ -65,6 +66,7 @@ fn request(uri: &str) -> TrunkRequest<'_> {
     TrunkRequest {
         uri,
         call_id: "x",
+        invite: None,
         source: [192, 0, 2, 1].into(),
         local: ([10, 1, 0, 1], 5060).into(),
         is_emergency: false,
@@ -444,4 +446,61 @@ fn a_carrier_prices_and_blocks_by_the_origin_of_the_caller_id_that_it_is_sent() 
         let excluded = routing.unrated(&routing.trunks()[0], "+34123456789", &origin);
         assert_eq!(excluded.is_some(), is_blocked, "{caller}");
     }
+}
+
+/// Returns a group of the trunks `a`, `b` and `c`, for all numbers.
+fn farm(change: impl FnOnce(&mut TrunkGroup, &mut [Trunk])) -> Routing {
+    let mut trunks = vec![trunk("a", 1), trunk("b", 2), trunk("c", 3)];
+    let members = ["a", "b", "c"].map(|name| member(name, 1, 1)).into();
+    let mut group = TrunkGroup { name: "farm".into(), members, ..TrunkGroup::default() };
+    change(&mut group, &mut trunks);
+    let route = Route { group: Some("farm".into()), ..Route::default() };
+    Routing::with_groups(trunks, vec![group], vec![route]).unwrap()
+}
+
+#[test]
+fn a_drained_member_gets_no_new_calls() {
+    let by_name = crate::Drained::Member("a".into());
+    let by_host = crate::Drained::Host([10, 0, 0, 1].into());
+    for drained in [by_name, by_host] {
+        let routing = farm(|group, _| group.drained = vec![drained]);
+        assert_eq!(chosen(&mut selector(&[]), &routing, &request("sip:1@h")), "b c");
+    }
+}
+
+#[test]
+fn calls_with_the_same_header_meet_on_one_member() {
+    let routing = farm(|group, _| {
+        group.policy = Policy::Hash(HashOver::Header);
+        group.hash_header = "X-Room".into();
+    });
+    let order = |room: u32, call_id: &str| {
+        let text = format!(
+            "INVITE sip:1@h SIP/2.0\r\nVia: SIP/2.0/UDP h;branch=z9hG4bK1\r\nFrom: <sip:a@h>;tag=1\r\n\
+             To: <sip:1@h>\r\nCall-ID: {call_id}\r\nCSeq: 1 INVITE\r\nx-room: {room}\r\n\r\n"
+        );
+        let invite = Message::parse(text.into()).unwrap();
+        let request = TrunkRequest { call_id, invite: Some(&invite), ..request("sip:1@h") };
+        chosen(&mut selector(&[]), &routing, &request)
+    };
+    assert!((0..30).all(|room| order(room, "x") == order(room, "y")));
+    let firsts: std::collections::BTreeSet<_> =
+        (0..30).map(|room| order(room, "x").remove(0)).collect();
+    assert_eq!(firsts.len(), 3);
+}
+
+#[test]
+fn only_a_member_of_the_same_tenant_replaces_a_dead_one() {
+    let routing = farm(|group, trunks| {
+        group.rescues = true;
+        trunks[1].tenant = "globex".into();
+    });
+    let request = request("sip:1@h");
+    let mut selector = selector(&[]);
+    let TrunkChoice::Targets(targets) = selector.choose(&routing, &crate::NoNames, &request) else {
+        panic!("no targets");
+    };
+    let found = selector.replacements(&routing, &crate::NoNames, &targets[0], &[], &request);
+    let found: Vec<_> = found.iter().map(|it| (it.trunk.as_str(), it.uri.as_str())).collect();
+    assert_eq!(found, [("c", targets[2].uri.as_str()), ("a", targets[0].uri.as_str())]);
 }

@@ -77,7 +77,7 @@ impl Zone {
         capabilities: &LocateCapabilities,
     ) -> Result<Vec<String>, String> {
         for _ in 0..8 {
-            match locate(request, capabilities, self) {
+            match locate(request, capabilities, super::LocateLimits::PEER, self) {
                 LocateStep::Query(queries) => {
                     assert!(!queries.is_empty());
                     for query in queries {
@@ -110,4 +110,27 @@ impl Zone {
 fn all() -> LocateCapabilities {
     let transports = vec![Transport::Udp, Transport::Tcp, Transport::Tls];
     LocateCapabilities { transports, v4: true, v6: true }
+}
+
+#[test]
+fn a_farm_has_up_to_a_thousand_servers() {
+    let ip = |index: u32| std::net::Ipv4Addr::from_bits(0x0a00_0001 + index).to_string();
+    let ips: Vec<String> = (0..1_001).map(ip).collect();
+    let names: Vec<String> = (0..1_001).map(|index| format!("s{index}.test")).collect();
+    let records: Vec<_> = names.iter().map(|name| (0, 0, 5060, name.as_str())).collect();
+    let all_ips: Vec<&str> = ips.iter().map(String::as_str).collect();
+    let mut zone = Zone::default().host("a.test", &all_ips).srv("_sip._udp.srv.test", &records);
+    for (name, ip) in names.iter().zip(all_ips) {
+        zone = zone.host(name, &[ip]);
+    }
+    for name in ["a.test", "srv.test"] {
+        let request = LocateRequest::name(name, None).unwrap();
+        let found = loop {
+            match locate(&request, &all(), super::LocateLimits::FARM, &zone) {
+                LocateStep::Query(queries) => zone.queried.extend(queries),
+                LocateStep::Done(found) => break found.unwrap(),
+            }
+        };
+        assert_eq!(found.addresses().count(), 1_000, "{name}");
+    }
 }
