@@ -327,6 +327,12 @@ const fn restricted(from_untrusted: bool, to_untrusted: bool, despite_privacy: b
 /// The header with the sender's location (RFC 6442). Its rule also applies to a location in the body.
 const GEOLOCATION: &str = "Geolocation";
 
+/// The header with the number of a rescue, from 1.
+pub const RESCUE: &str = "X-Holdline-Rescue";
+
+/// The header with the Call-ID that the dead server knew.
+pub const FORMER_CALL_ID: &str = "X-Holdline-Rescue-Call-ID";
+
 /// The rules for headers without a [`HeaderName`]. Any other `P-` header is treated as [`NETWORK`]
 /// (RFC 5727 section 4).
 const OTHERS: &[(&str, HeaderRule)] = &[
@@ -339,6 +345,9 @@ const OTHERS: &[(&str, HeaderRule)] = &[
     ("Security-Client", HeaderRule::Stop),
     ("Security-Server", HeaderRule::Stop),
     ("Security-Verify", HeaderRule::Stop),
+    // A server trusts these to resume the call that they name.
+    (RESCUE, HeaderRule::Stop),
+    (FORMER_CALL_ID, HeaderRule::Stop),
     ("Remote-Party-ID", IDENTITY),
     (GEOLOCATION, PERSONAL),
     ("P-Charge-Info", IDENTITY),

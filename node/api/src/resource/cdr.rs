@@ -184,6 +184,7 @@ pub struct CdrView {
     pub relocation: RelocationState,
     /// `call`; `transfer` or `forward` for a party to which Holdline passed a call on; `dial` for a
     /// party that an application dialed; `surplus` for a carrier's answer that was not connected;
+    /// `rescue` for a server that was dialed in place of a dead one;
     /// `inbound` for the owner of the dialed number; or `caller` for the caller of a forwarded number.
     /// Such a CDR has the same `call`, and belongs to the party that pays for it.
     #[view(tenant)]

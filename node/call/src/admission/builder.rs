@@ -141,6 +141,7 @@ impl AdmissionBuilder<'_> {
         account::adapt_call(self.env, self.registrar, &mut admit, &message);
         let now = self.now;
         self.stir().complete(now, id, &mut admit, &message);
+        super::rescue::keep_headers(&self.env.routing, &mut admit.targets, &message);
         self.avoid_large_datagrams(id, &mut admit, &message);
         Ok((admit, message))
     }

@@ -4,21 +4,20 @@
 use std::time::Duration;
 
 use holdline_leg::digest;
-use holdline_leg::header_policy::is_named;
+use holdline_leg::header_policy::{FORMER_CALL_ID, RESCUE, is_named, is_private, is_removed};
 use holdline_model::{
     CallRecord, Cause, Charge, Dial, EndReason, LegId, Millis, Pricing, Side, Target, Transfer,
-    TransferKind,
+    TransferKind, limits,
 };
-use holdline_routing::TrunkRequest;
+use holdline_routing::{Routing, TrunkRequest};
+use holdline_sip::message::{Header, Message};
 
 use super::messages::synthetic_invite;
 use super::{Caller, Router};
 
-/// The number of the rescue, from 1.
-const RESCUE: &str = "X-Holdline-Rescue";
-
-/// The Call-ID that the dead server knew.
-const FORMER_CALL_ID: &str = "X-Holdline-Rescue-Call-ID";
+/// The limits on the caller's own headers that are stored for a rescue.
+const MAX_KEPT_FIELDS: usize = 16;
+const MAX_KEPT_BYTES: usize = 2 << 10;
 
 /// How long the caller waits for a server that rings.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
@@ -64,6 +63,9 @@ impl Router<'_> {
                 None => target.flow.peer != dead.flow.peer,
             }
         });
+        // A server that has rejected an earlier attempt would otherwise get the next one too.
+        let tried = record.targets.iter().take(record.round().end.into());
+        targets.sort_by_key(|it| tried.clone().filter(|old| old.flow.peer == it.flow.peer).count());
         if targets.is_empty() {
             return Err(none());
         }
@@ -79,6 +81,30 @@ impl Router<'_> {
             transfer: Some(Box::new(Transfer { leg: stays, refer: None, charge: Some(charge) })),
             recordings: Vec::new(),
         })
+    }
+}
+
+/// Writes the headers that the caller has meant for an application into the targets that can be rescued,
+/// because its INVITE is not kept after the answer. They are left as they are if they are too large.
+pub(super) fn keep_headers(routing: &Routing, targets: &mut [Target], invite: &Message) {
+    for target in targets.iter_mut().filter(|target| routing.rescues(&target.trunk)) {
+        let is_kept = |header: &Header<'_>| {
+            (is_private(header) || is_named(header.raw_name, "User-to-User"))
+                && !is_removed(target, header.raw_name)
+        };
+        let field = |header: Header<'_>| {
+            let value = str::from_utf8(header.value).ok()?;
+            Some((header.raw_name.to_owned(), format!("{}: {value}", header.raw_name)))
+        };
+        let kept: Option<(Vec<_>, Vec<_>)> = invite.headers().filter(is_kept).map(field).collect();
+        let Some((names, fields)) = kept else { continue };
+        if fields.len() <= MAX_KEPT_FIELDS
+            && fields.iter().map(String::len).sum::<usize>() <= MAX_KEPT_BYTES
+            && target.edited_fields() + 2 * fields.len() <= limits::MAX_TARGET_FIELDS / 2
+        {
+            target.removed_fields.extend(names);
+            target.fields.extend(fields);
+        }
     }
 }
 

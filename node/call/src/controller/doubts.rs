@@ -87,7 +87,7 @@ struct Doubt {
     sent_at: Option<Millis>,
     /// When the party said that it has no such dialog.
     denied_at: Option<Millis>,
-    /// A proxy has reported that the party does not respond.
+    /// A proxy, or another agent at the party's address, has responded in its place.
     has_timed_out: bool,
     rescue: rescue::Schedule,
 }
@@ -99,7 +99,7 @@ enum Audio {
     Unknown,
     /// It has fallen silent, but may have resumed within [`COUNT_LAG_MS`].
     Stopped,
-    /// It has been silent for longer than that, or the call is not relayed.
+    /// It has been silent for longer than that, or is on hold, or the call is not relayed.
     Absent,
 }
 
@@ -180,14 +180,13 @@ impl Doubts {
         let party = self.party(leg);
         let Some(doubt) = &mut party.doubt else { return };
         match status_of(response) {
-            408 | 430 => doubt.has_timed_out = true,
             481 if liveness::is_from_party(cx, leg, flow) => {
                 doubt.denied_at = Some(cx.now);
                 if let Some(peer) = peer_of(cx.record, leg).filter(|_| !is_user(cx, leg)) {
                     cx.out.lost_dialogs.push((peer, doubt.since));
                 }
             }
-            481 => party.acquit(cx),
+            408 | 430 | 481 => doubt.has_timed_out = true,
             _ => {
                 party.responded_at = Some(cx.now);
                 party.acquit(cx);
@@ -283,9 +282,11 @@ impl Party {
         if self.count.is_none() && cx.now.since(began_at) >= COUNT_LAG_MS {
             self.count = Some(PacketCount { packets, at: cx.now, is_final: false });
         }
+        let is_held = cx.record.agreed_audio(self.leg).is_some_and(|it| !it.direction.sends);
         match self.count {
             _ if cx.record.media.is_none() => Audio::Absent,
             Some(count) if count.packets < packets => Audio::Arrives,
+            _ if is_held => Audio::Absent,
             Some(count) if cx.now.since(count.at) >= COUNT_LAG_MS => Audio::Absent,
             Some(count) if count.is_final => Audio::Stopped,
             // The first count of a party that sends is committed within two seconds.

@@ -3,7 +3,7 @@
 //! `doubts` decides when, and the engine finds the servers. From the commit of their `Dial` on, a rescue is a
 //! transfer like any other: `join` connects the new server, and sends the former one a BYE.
 //!
-//! Invariant: at most [`MAX_RESCUES`] parties are dialed for one call, whichever owners dial them.
+//! Invariant: at most [`MAX_RESCUES`] parties are connected to one call, whichever owners dial them.
 
 use holdline_model::{
     CallRecord, Cause, Dial, Format, LegId, Millis, ScriptStep, Side, TransferKind,

@@ -29,6 +29,8 @@ enum Is {
     Restarted,
     /// It is alive, but ignores OPTIONS.
     Deaf,
+    /// It rejects new calls.
+    Busy,
 }
 
 /// A caller and three servers, which respond according to their state.
@@ -105,7 +107,9 @@ impl Farm {
     }
 
     fn call(&mut self, id: &str) {
-        self.world.receive(caller(), invite_to(id, "+1555", &sdp("192.0.2.10")));
+        let forged = "X-Holdline-Rescue: 1\r\nx-holdline-rescue-call-id: another\r\nX-Custom";
+        let invite = invite_to(id, "+1555", &sdp("192.0.2.10")).replace("X-Custom", forged);
+        self.world.receive(caller(), invite);
         self.respond();
     }
 
@@ -156,6 +160,7 @@ impl Farm {
                 return self.world.input(Input::Unreachable { branch });
             }
             (Is::Silent | Is::Killed, _) | (_, Method::Ack) | (Is::Deaf, Method::Options) => return,
+            (Is::Busy, Method::Invite) => 486,
             (Is::Restarted, _) if is_in_dialog => 481,
             _ => 200,
         };
@@ -311,6 +316,9 @@ fn a_call_to_a_dead_member_is_connected_to_another_and_has_one_price() {
         assert!(at <= limit_ms, "{state:?}: after {at} ms");
         assert_eq!(values(&invite, "X-Holdline-Rescue"), ["1"]);
         assert_eq!(values(&invite, "X-Holdline-Rescue-Call-ID"), [former.call_id()]);
+        for message in [&former, &invite] {
+            assert_eq!(values(message, "X-Custom"), ["kept, as \"it is\""]);
+        }
         assert_eq!((invite.from().uri, invite.to().uri), (former.from().uri, former.to().uri));
         assert!(farm.first(Method::Bye, target(0)).is_some(), "it may only have been paused");
         assert_eq!(farm.first(Method::Bye, caller()), None);
@@ -364,6 +372,46 @@ fn a_call_is_rescued_at_most_twice_whichever_node_owns_it() {
     farm.pass(45_000);
     assert!((0..3).all(|index| farm.first(Method::Invite, target(index)).is_none()));
     assert_eq!(farm.cdr().cause.reason, EndReason::CalleeGone);
+}
+
+#[test]
+fn a_caller_cannot_pose_as_a_rescue() {
+    let (_, invite) = Farm::rescuing().requests(Method::Invite, target(0)).remove(0);
+    assert!(!String::from_utf8_lossy(invite.bytes()).to_lowercase().contains("x-holdline"));
+}
+
+#[test]
+fn attempts_that_fail_do_not_count_as_rescues() {
+    let mut farm = Farm::rescuing();
+    farm.servers = [Is::Killed; 3];
+    farm.pass(10_000);
+    farm.set(2, Is::Alive);
+    farm.pass(45_000);
+    let (_, invite) = farm.requests(Method::Invite, target(2)).remove(0);
+    assert_eq!(values(&invite, "X-Holdline-Rescue"), ["1"]);
+    assert_eq!(farm.first(Method::Bye, caller()), None);
+}
+
+#[test]
+fn a_member_that_has_rejected_a_rescue_is_tried_last() {
+    let mut farm = Farm::rescuing();
+    farm.servers[1] = Is::Busy;
+    farm.set(0, Is::Killed);
+    farm.pass(45_000);
+    assert_eq!([1, 2].map(|index| farm.requests(Method::Invite, target(index)).len()), [1, 1]);
+    assert_eq!(farm.first(Method::Bye, caller()), None);
+}
+
+#[test]
+fn a_silent_caller_is_dead_if_only_another_agent_at_its_address_responds() {
+    let mut farm = Farm::relayed();
+    farm.set(0, Is::Alive);
+    farm.falls_silent(LegId::Inbound);
+    let question = farm.world.expect_sent("OPTIONS > caller").message();
+    let neighbor = SocketAddr::new(caller().ip(), 40_000);
+    farm.world.receive(neighbor, response(&question, 481, ""));
+    farm.pass(45_000);
+    assert_eq!(farm.cdr().cause.reason, EndReason::CallerGone);
 }
 
 #[test]

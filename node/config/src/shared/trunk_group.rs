@@ -81,6 +81,13 @@ pub(super) fn read(
             table.error("drained", invalid(format!("\"{trunk}\" is not a member"), fix));
         }
     }
+    let is_drained =
+        |member: &GroupMember| drained.contains(&Drained::Member(member.trunk.clone()));
+    if members.iter().all(is_drained) {
+        table.warn(format!(
+            "all members of trunk group \"{name}\" are drained, so its calls get 503: remove one from drained"
+        ));
+    }
     if rescue {
         check_rescue(table, &name, &members, trunks);
     }

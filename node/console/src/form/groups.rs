@@ -118,7 +118,8 @@ const ROUTE: Outline = &[
     ("Numbers and headers", "strip rules"),
 ];
 
-const GROUP: Outline = &[("Trunks", "members policy hash_over when_down")];
+const GROUP: Outline =
+    &[("Trunks", "members policy hash_over hash_header when_down"), ("Servers", "rescue drained")];
 
 const DOMAIN: Outline = &[("General", "tenant algorithms"), MEDIA];
 

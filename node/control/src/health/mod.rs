@@ -219,7 +219,7 @@ fn slots(cluster: &ClusterStatus, reasons: &mut Vec<Reason>) {
             HealthStatus::Yellow,
             "failback_pending",
             format!("failback pending for {}", counted(away, "slot")),
-            "they move back once their preferred owner has been up for cluster.failback_delay_ms",
+            "they move back once their preferred owner has been up for cluster.failback_delay_ms, and no call at its address has a stream",
         ));
     }
 }

@@ -51,8 +51,12 @@ fn a_leg_that_is_alone_reports_each_digit_once_and_its_packets_are_no_drops() {
         rig.send(A, &end_of_digit(sequence, timestamp, 7));
         rig.wait(600);
     }
-    rig.reports
-        .retain(|report| !matches!(report, Observed::Latched { .. } | Observed::Quality { .. }));
+    rig.reports.retain(|report| {
+        !matches!(
+            report,
+            Observed::Latched { .. } | Observed::Quality { .. } | Observed::Silence(_)
+        )
+    });
     let pressed = |timestamp| Observed::Pressed(Pressed { leg: LEGS[A], event: 7, timestamp });
     assert_eq!(rig.reports, [pressed(160), pressed(2_000)]);
     assert!(rig.relay.cx.counters.dropped.is_empty());

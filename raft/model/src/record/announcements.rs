@@ -173,7 +173,8 @@ impl CallRecord {
     }
 
     /// Returns the audio stream of a leg, as its peer sees it.
-    pub(super) fn agreed_audio(&self, leg: LegId) -> Option<&MediaDescription> {
+    #[must_use]
+    pub fn agreed_audio(&self, leg: LegId) -> Option<&MediaDescription> {
         let streams = self.media.as_deref()?.negotiation(leg)?.streams().iter();
         let mut used = streams.filter(|one| one.remote.is_ok()).map(|one| &one.description);
         used.find(|stream| stream.kind == Some(StreamKind::Audio))

@@ -285,10 +285,10 @@ impl CallRecord {
         self.charged_party(leg).filter(|party| !party.is_rescue())
     }
 
-    /// Returns how many parties have been dialed to rescue the call.
+    /// Returns how many parties have answered to rescue the call.
     #[must_use]
     pub fn rescues(&self) -> usize {
-        self.charged().iter().filter(|party| party.is_rescue()).count()
+        self.charged().iter().filter(|party| party.is_rescue() && party.answer.is_some()).count()
     }
 
     /// Returns the party that was dialed last, if that was to rescue the call.

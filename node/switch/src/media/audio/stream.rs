@@ -163,6 +163,7 @@ async fn keep_open<F: Future<Output = Result<(Socket, String), String>>>(
         // Audio from before the connection would arrive late, and delay all that follows it.
         let discard = async { while inbox.recv().await.is_some() {} };
         let connected = tokio::select! {
+            biased;
             connected = connect(urls.clone()) => connected,
             () = discard => return,
         };
