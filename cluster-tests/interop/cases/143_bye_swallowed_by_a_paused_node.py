@@ -26,6 +26,9 @@ def run(t):
     (forgotten, *_), (repeated, *_), (healthy, healthy_callee, _) = calls
     time.sleep(1)
 
+    def is_in_call(message):
+        return any(message.callid == caller.callid for caller, *_ in calls)
+
     # The admin API of the paused node would not respond.
     paused = t.cluster.processes[t.cluster.hosts[0]]
     t.cluster.live_host = lambda: t.cluster.hosts[1]
@@ -37,7 +40,7 @@ def run(t):
         bye = repeated.bye()
         checks = {}
         for _ in calls:
-            check = pbx.expect("OPTIONS", 10)
+            check = pbx.expect(lambda message: is_in_call(message) and message.method == "OPTIONS", 10)
             checks[check.callid] = check
             pbx.reply(check, 481 if check.callid == forgotten.callid else 200)
             if check.callid == repeated.callid:
@@ -62,7 +65,7 @@ def run(t):
 
     # The node now reads both BYEs, and gets its address back.
     t.cluster.wait_ready(t.cluster.hosts[0])
-    pbx.expect_none(lambda message: message.method, 4)
+    pbx.expect_none(lambda message: is_in_call(message) and message.method, 4)
     b.expect_none(of_call(healthy_callee.callid, "BYE"))
     t.hang_up(healthy_callee, healthy)
     t.check(len(t.cluster.cdrs(3)) == 3, "the calls do not have one CDR each")
