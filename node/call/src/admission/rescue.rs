@@ -34,7 +34,7 @@ impl Router<'_> {
         leg: LegId,
     ) -> Result<Dial, Cause> {
         let env = self.env;
-        let none = || EndReason::NoRoute.cause_with(503, "the group has no other server");
+        let none = || EndReason::TrunksDown.cause_with(503, "the group has no other server");
         let dead = record.target(leg).ok_or_else(none)?;
         let charge = charge(record, leg);
         let flow = env.addresses.current(&env.listeners, record.admission.flow);

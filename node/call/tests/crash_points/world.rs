@@ -426,6 +426,8 @@ impl World {
         let early = early
             .filter(|violation| !(may_follow_blind_ack && *violation == CommitViolation::Altered));
         let relayed = self.relay.node_sent(id, to, &message).filter(|violation| match violation {
+            // A rescue repeats the caller's headers, but not its offer.
+            RelayViolation::ChangedBody if message.header("x-holdline-rescue").is_some() => false,
             // The relay writes its own SDP. The verdict follows the audio instead.
             RelayViolation::ChangedSdp | RelayViolation::ChangedBody => {
                 !(self.script().relays && message.has_sdp())

@@ -9,7 +9,7 @@ use holdline_call::{CallEngine, CallOptions, Event, Input, MediaRelay};
 use holdline_model::media::{MediaMode, Silence};
 use holdline_model::{Cdr, EndReason, LegId, TransferKind};
 use holdline_routing::{
-    DialogKeepalive, GroupMember, InviteOutcome, Route, Routing, TrunkGroup, TrunkRole,
+    DialogKeepalive, Drained, GroupMember, InviteOutcome, Route, Routing, TrunkGroup, TrunkRole,
 };
 use holdline_sip::message::{Message, Method, quoted_branch};
 
@@ -45,6 +45,15 @@ struct Farm {
 }
 
 fn routing_of(mode: MediaMode, role: TrunkRole, rescues: bool) -> Arc<Routing> {
+    routing_with_drained(mode, role, rescues, &[])
+}
+
+fn routing_with_drained(
+    mode: MediaMode,
+    role: TrunkRole,
+    rescues: bool,
+    drained: &[u8],
+) -> Arc<Routing> {
     let interval = Duration::from_mins(15);
     let alive = Some(DialogKeepalive { interval, failures: NonZeroU16::new(3).unwrap() });
     let mut trunks = vec![trunk("pbx", caller())];
@@ -66,6 +75,7 @@ fn routing_of(mode: MediaMode, role: TrunkRole, rescues: bool) -> Arc<Routing> {
         name: "farm".into(),
         members: members.collect(),
         rescues,
+        drained: drained.iter().map(|index| Drained::Address(target(*index))).collect(),
         ..TrunkGroup::default()
     };
     let route = Route { group: Some("farm".into()), ..Route::default() };
@@ -412,6 +422,16 @@ fn a_silent_caller_is_dead_if_only_another_agent_at_its_address_responds() {
     farm.world.receive(neighbor, response(&question, 481, ""));
     farm.pass(45_000);
     assert_eq!(farm.cdr().cause.reason, EndReason::CallerGone);
+}
+
+#[test]
+fn a_drained_member_gets_no_rescue() {
+    let routing = routing_with_drained(MediaMode::Relay, TrunkRole::Carrier, true, &[1, 2]);
+    let mut farm = Farm::with(routing, Is::Alive);
+    farm.set(0, Is::Killed);
+    farm.pass(45_000);
+    assert!((0..3).all(|index| farm.first(Method::Invite, target(index)).is_none()));
+    assert_eq!(farm.cdr().cause.reason, EndReason::CalleeGone);
 }
 
 #[test]
