@@ -140,9 +140,10 @@ async fn serve(server: Server, mut socket: WebSocketStream<tokio::io::DuplexStre
 async fn served_by(server: Server) -> (Vec<(String, u64)>, Vec<String>) {
     let began = Instant::now();
     let connections = RefCell::new(Vec::new());
+    let servers = RefCell::new(tokio::task::JoinSet::new());
     let connect = async |mut urls: Vec<String>| {
         let (socket, theirs) = pair().await;
-        tokio::spawn(serve(server, theirs));
+        servers.borrow_mut().spawn(serve(server, theirs));
         connections.borrow_mut().push((urls[0].clone(), began.elapsed().as_secs()));
         Ok((socket, urls.remove(0)))
     };
