@@ -84,7 +84,7 @@ services:
 
   carrier:
     <<: *sipp
-    command: -sf carrier.xml -i 172.30.60.22 -p 5060 -nostdin -aa -f 10 -m ${CALLS:-1000000000}
+    command: -sf carrier.xml -i 172.30.60.22 -p 5060 -nostdin -f 10 -m ${CALLS:-1000000000}
     networks: {default: {ipv4_address: 172.30.60.22}}
 
   caller:

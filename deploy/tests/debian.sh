@@ -37,7 +37,7 @@ run sh -ec 'ip link add eth0 type veth peer name gateway; ip link set eth0 up; i
 
 # Places one call from 192.0.2.21 to 192.0.2.22, and waits for its CDR.
 call() { # number of CDRs afterwards
-    run sipp -sn uas -aa -i 192.0.2.22 -p 5060 -mp 7000 -m 1 -nostdin -timeout 30 -timeout_error >"$work/uas.log" &
+    run sipp -sn uas -i 192.0.2.22 -p 5060 -mp 7000 -m 1 -nostdin -timeout 30 -timeout_error >"$work/uas.log" &
     local callee=$!
     run sipp -sn uac -i 192.0.2.21 -p 5060 -m 1 -s 4930123456 -nostdin -timeout 30 -timeout_error 192.0.2.11 \
         >"$work/uac.log" || { cat "$work/uac.log" && fail "the call failed"; }

@@ -15,7 +15,7 @@ batch=10
 {
     printf '[[trunk]]\nname = "caller"\naddress = "10.77.0.21"\nrole = "customer"\ninbound.caller_ids = ["*"]\n'
     for n in {11..29}; do
-        printf '[[trunk]]\nname = "carrier%s"\naddress = "10.77.0.22:51%s"\nsources = []\n' "$n" "$n"
+        printf '[[trunk]]\nname = "carrier%s"\naddress = "10.77.0.22:51%s"\nsources = []\ndialog_keepalive.interval_s = 0\n' "$n" "$n"
         printf '[[route]]\nprefix = "49%s"\ntrunks = ["carrier%s"]\n' "$n" "$n"
     done
 } >"$work/cluster.toml"
@@ -66,7 +66,7 @@ have_moved() {
 place_calls() {
     batch=$((batch + 1))
     { echo SEQUENTIAL && for target; do echo "$target;$target"; done; } >"$work/nodes.csv"
-    local sipp=("${lan[@]}" sipp -aa -nostdin -m "$calls" -trace_err)
+    local sipp=("${lan[@]}" sipp -nostdin -m "$calls" -trace_err)
     "${sipp[@]}" -sf deploy/compose/carrier.xml -i 10.77.0.22 -p "51$batch" -error_file "$work/carrier.errors" \
         >"$work/carrier.log" 2>&1 &
     carrier=$!

@@ -1,6 +1,6 @@
 //! Runs SIPp, an independent SIP implementation, as caller or callee.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io;
 use std::net::SocketAddr;
@@ -178,8 +178,7 @@ impl SippPlan {
         ] {
             command.args([key.to_owned(), value]);
         }
-        // With `-aa`, it responds to the OPTIONS that a peer with calls is sent.
-        command.args(["-aa", "-nostdin", "-trace_stat", "-trace_err", "-trace_rtt"]);
+        command.args(["-nostdin", "-trace_stat", "-trace_err", "-trace_rtt"]);
         if self.lenient {
             command.args(["-default_behaviors", "all,-abortunexp"]);
         }
@@ -274,6 +273,9 @@ impl Sipp {
         let text = fs::read_to_string(self.dir.join("statistics.csv")).map_err(|_| missing())?;
         let mut report = read_statistics(&text).ok_or_else(missing)?;
         let errors = fs::read_to_string(self.dir.join("errors.log")).unwrap_or_default();
+        // A callee counts each OPTIONS with which a peer is probed as a call that has failed.
+        let probes: BTreeSet<_> = errors.split("'probe.").skip(1).map(|id| id.get(..16)).collect();
+        report.failed = report.failed.saturating_sub(probes.len() as u64);
         // SIPp also logs timeouts that the scenario expects. Each entry starts with the date and a
         // tab.
         let date = errors.split_once('\t').and_then(|(before, _)| before.lines().last());

@@ -392,6 +392,10 @@ impl ClusterOptions {
             if self.only_pbxs {
                 writeln!(text, "trusted = true")?;
             }
+            // SIPp would count each probe toward the calls after which it exits.
+            if name == "sipp-callee" {
+                writeln!(text, "dialog_keepalive.interval_s = 0")?;
+            }
             if self.relays_media {
                 writeln!(text, "media = \"relay\"")?;
             }
