@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::net::IpAddr;
 
-use holdline_api::CdrView;
+use holdline_api::{CdrKind, CdrView};
 use holdline_check::{ANSWER, AudioGap, Call, Condition, Dialog, Incident, Scope, Site};
 use holdline_cluster_tests::reconcile::bill;
 
@@ -121,6 +121,8 @@ impl Calls {
         let honest = cdrs.filter(|cdr| hostile.as_deref() != Some(cdr.tenant.as_str()));
         // Nor do the participants of conferences.
         let honest = honest.filter(|cdr| !CONFERRING_TENANTS.contains(&cdr.tenant.as_str()));
+        // A rescue is a further leg of its call, at a server whose ledger the checker `rescue` has read.
+        let honest = honest.filter(|cdr| cdr.kind != CdrKind::Rescue);
         // The ledgers of this tenant's parties are not recorded.
         let honest = honest.filter(|cdr| cdr.tenant.as_str() != FEATURE_TENANT);
         let bills = honest.map(|cdr| bill(&cdr));
