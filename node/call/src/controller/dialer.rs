@@ -290,8 +290,8 @@ impl Dialer {
         if !is_ready(cx, attempt) {
             return;
         }
-        // The last round waits for Timer B, because no other target could take the call, unless its
-        // address has just been found dead.
+        // The last round waits for Timer B, because no other target could take the call. An avoided
+        // address is probably dead, so it gets only the target timeout.
         let leg = LegId::Outbound(attempt);
         let is_avoided = cx.env.trunks.avoid.contains(&cx.view(leg).invite_flow().peer);
         let has_next = usize::from(record.round().end) < record.targets.len()
