@@ -56,7 +56,7 @@ class Agent:
         while self.is_open:
             try:
                 data, source = self.socket.recvfrom(65535)
-            except socket.timeout:
+            except TimeoutError:
                 continue
             text = data.decode()
             method, headers = text.split()[0], dict(re.findall(r"(?m)^([\w-]+): (.*)\r$", text))
