@@ -86,8 +86,8 @@ async fn a_menu_and_an_agent_continue_when_their_node_is_killed() {
     assert_eq!(start["start"]["callSid"], chosen["CallSid"]);
     let owner = rig.cluster.admin(2).calls().await.unwrap()[0].owner;
     rig.cluster.restart(1).unwrap();
-    until("node 1 has caught up", async || rig.cluster.admin(1).calls().await.is_ok()).await;
-    let since = rig.clock.now() + 5 * SECOND;
+    until("node 1 is ready without its slots", async || rig.cluster.admin(1).ready().await).await;
+    let since = rig.clock.now() + SECOND;
     stream.receives(stream, since).await.unwrap();
     let calls = rig.cluster.admin(1).calls().await.unwrap();
     assert_eq!(calls[0].owner, owner, "the failback has moved the stream");

@@ -32,7 +32,9 @@ use crate::key_rotation::KeyRotation;
 use crate::leader::cdrs::{self, CdrMaintenance};
 use crate::leader::{self, LeaderLoop, formats};
 use crate::membership::Membership;
-use crate::monitor::{ClusterMonitor, Listeners, LoadHistory, MemberChanges, NodeMonitor};
+use crate::monitor::{
+    ClusterMonitor, FailbackWatch, Listeners, LoadHistory, MemberChanges, NodeMonitor,
+};
 use crate::peers::Peers;
 use crate::raft_timing::RaftTiming;
 use crate::tenants::Tenants;
@@ -257,6 +259,7 @@ fn node_monitor(
         pulses: switch.pulses.clone(),
         readiness: Readiness::default(),
         apply: Default::default(),
+        failback: FailbackWatch::new(runtime.config.cluster.failback_delay),
     }
 }
 

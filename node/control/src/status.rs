@@ -67,6 +67,8 @@ pub struct LocalStatus {
     pub slots_recovering: usize,
     /// The number of slots that have yet to fail back to this node.
     pub slots_away: usize,
+    /// Whether that failback waits for calls with a stream.
+    pub is_failback_deferred: bool,
     /// Whether the node has announced itself, serves every slot that it owns, and listens on their
     /// addresses.
     pub sip_open: bool,

@@ -72,6 +72,7 @@ pub fn checks(status: &LocalStatus) -> Vec<ReadinessCheck> {
         failure: bad.then(failure),
     };
     let disk_low = status.disk_free_bytes.is_some_and(|free| free < status.disk_min_free_bytes);
+    let is_failback_near = status.slots_away > 0 && !status.is_failback_deferred;
     vec![
         check("formed", !status.formed, &|| "the cluster has not been formed yet".to_owned()),
         check("leader", status.leader.is_none(), &|| {
@@ -118,7 +119,7 @@ pub fn checks(status: &LocalStatus) -> Vec<ReadinessCheck> {
             "the node is not yet serving its slots and their SIP addresses".to_owned()
         }),
         // Until then another node serves the address, and moving it back can lose a datagram.
-        check("failback", status.slots_away > 0 && !status.draining, &|| {
+        check("failback", is_failback_near && !status.draining, &|| {
             format!("failback is pending for {} of this node's slots", status.slots_away)
         }),
         check("dns", status.configured && !status.names_looked_up, &|| {
@@ -227,6 +228,8 @@ mod tests {
         assert_eq!(failures(|status| status.addresses_missing = 1), ["virtual_ips"]);
         assert_eq!(failures(|status| status.sip_open = false), ["sip"]);
         assert_eq!(failures(|status| status.slots_away = 1), ["failback"]);
+        let deferred = failures(|it| (it.slots_away, it.is_failback_deferred) = (1, true));
+        assert!(deferred.is_empty(), "{deferred:?}");
         assert_eq!(failures(|status| status.names_looked_up = false), ["dns"]);
         let elsewhere = failures(|status| status.addresses_elsewhere = 1);
         assert_eq!(elsewhere, ["virtual_ip_conflict"]);

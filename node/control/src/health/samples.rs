@@ -77,6 +77,7 @@ pub(crate) fn local_status() -> LocalStatus {
         slots_owned: 2,
         slots_recovering: 0,
         slots_away: 0,
+        is_failback_deferred: false,
         sip_open: true,
         names_looked_up: true,
         addresses_missing: 0,

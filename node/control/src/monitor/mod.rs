@@ -3,6 +3,7 @@
 
 mod apply_watch;
 mod cluster;
+mod failback_watch;
 mod listeners;
 mod load;
 mod member_changes;
@@ -10,6 +11,7 @@ mod node;
 mod presence;
 
 pub use cluster::ClusterMonitor;
+pub(crate) use failback_watch::FailbackWatch;
 pub use listeners::Listeners;
 pub use load::LoadHistory;
 pub(crate) use member_changes::MemberChanges;

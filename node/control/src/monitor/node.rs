@@ -16,6 +16,7 @@ use holdline_switch::pulse::Pulses;
 use tokio::sync::watch;
 
 use super::apply_watch::ApplyWatch;
+use super::failback_watch::FailbackWatch;
 use super::listeners::Listeners;
 use super::presence::Presence;
 use crate::health::cdr_copies;
@@ -39,6 +40,7 @@ pub struct NodeMonitor {
     pub(crate) pulses: Pulses,
     pub(crate) readiness: Readiness,
     pub(crate) apply: ApplyWatch,
+    pub(crate) failback: FailbackWatch,
 }
 
 impl NodeMonitor {
@@ -56,6 +58,8 @@ impl NodeMonitor {
         let slots = state.slots();
         let owned = slots.iter().filter(|slot| slot.owner == me).count();
         let away = slots.iter().filter(|slot| slot.preferred_owner == me && slot.owner != me);
+        let slots_away = away.count();
+        let safe = raft.lease().is_safe() && !status.changing.contains(&me);
         let now = clock.monotonic();
         // The leader watches the other nodes, but none watches the leader. It may be the only node.
         let is_stalled = self.apply.observe(now, status.applied.unwrap_or(0), committed)
@@ -71,7 +75,7 @@ impl NodeMonitor {
             first_index: raft.first_index(),
             takes_part: raft.participates(),
             votes: status.voters.contains(&me),
-            safe: raft.lease().is_safe() && !status.changing.contains(&me),
+            safe,
             lease_held: raft.lease().is_valid(now),
             is_ready: false,
             impairment: impairment.or(is_stalled.then_some(Impairment::ApplyStalled)),
@@ -87,7 +91,8 @@ impl NodeMonitor {
             cdrs_to_fetch: self.cdrs_to_fetch(),
             slots_owned: progress.slots,
             slots_recovering: progress.recovering,
-            slots_away: away.count(),
+            slots_away,
+            is_failback_deferred: self.failback.observe(now, safe && slots_away > 0),
             // The reconciler's progress lags behind the state and the lease, so check both.
             sip_open: progress.is_live && progress.slots == owned && self.listeners.are_open(me),
             names_looked_up: self.names_looked_up.load(Ordering::Relaxed),
