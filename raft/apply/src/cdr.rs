@@ -78,7 +78,9 @@ impl CallEnding {
                 }
                 _ => transferred(),
             },
-            CallChange::OfferAnswered(_) if record.last_rescue().is_some() => {
+            CallChange::OfferAnswered(_)
+                if record.last_rescue().is_some_and(|party| party.is_active) =>
+            {
                 (HangupBy::Switch, EndReason::CalleeGone.cause(408), Disposition::Answered, None)
             }
             CallChange::Interim => {

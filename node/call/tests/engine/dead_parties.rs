@@ -377,6 +377,8 @@ fn a_call_is_rescued_at_most_twice_whichever_node_owns_it() {
         farm.take_over();
         farm.pass(5_000);
     }
+    let [replaced] = &farm.world.state.cdrs[..] else { panic!("{:?}", farm.world.state.cdrs) };
+    assert_eq!(replaced.cause.reason, EndReason::CalleeGone);
     farm.servers = [Is::Alive; 3];
     farm.set(2, Is::Killed);
     farm.pass(45_000);
