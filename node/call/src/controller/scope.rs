@@ -724,19 +724,20 @@ impl<'a> Scope<'a> {
             let known = record.targets.get(usize::from(attempt.index));
             let next = attempt.targets.first().or(known);
             attempt.renewed = next.and_then(|target| self.renewed(target)).map(Box::new);
-        } else if let CallChange::Redial(targets) = change
-            && let Some(next) = targets.first_mut()
-            && let Some(renewed) = self.renewed(next)
-        {
-            *next = renewed;
+            return;
+        }
+        let next = if let CallChange::Redial(targets) = change {
+            targets.first_mut()
+        } else if let CallChange::BranchFailed(failed) = change {
+            failed.retry.as_mut()
         } else if let CallChange::Dial(party) = change
             && party.is_rescue()
-            && let Some(next) = party.targets.first_mut()
-            && let Some(renewed) = self.renewed(next)
         {
-            *next = renewed;
-        } else if let CallChange::BranchFailed(failed) = change
-            && let Some(next) = &mut failed.retry
+            party.targets.first_mut()
+        } else {
+            None
+        };
+        if let Some(next) = next
             && let Some(renewed) = self.renewed(next)
         {
             *next = renewed;
