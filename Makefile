@@ -6,7 +6,7 @@
 # make setup        Install the packages and RocksDB that Cargo needs (the other targets do this too)
 # make build        Build target/debug/holdline
 # make test         Run the repository checks, the unit and API tests, samples of the fault tests, and the demo
-# make test P=DIR   Run the tests of one crate (P=node/call; ARGS=NAME selects tests)
+# make test P=DIR   Run the tests of one crate (P=node/core/call; ARGS=NAME selects tests)
 # make lint         Run rustfmt, Clippy and the linters for scripts, without changing files
 # make verify       Run all linters, and the tests that make test leaves out; resumes (PART=1 to 10)
 # make upgrade-test Upgrade a busy cluster from the previous release, and open its data (FROM=COMMIT)
@@ -86,7 +86,7 @@ test: setup-test
 	@.ci/tests crate '$(P)' $(ARGS)
 else ifneq ($(ARGS),)
 test:
-	$(error ARGS selects tests only within one crate, for example: make test P=node/call ARGS=hold)
+	$(error ARGS selects tests only within one crate, for example: make test P=node/core/call ARGS=hold)
 else
 test: setup-test
 	@$(BUILD) --bin holdline --bin demo --bin sim

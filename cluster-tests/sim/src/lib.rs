@@ -20,7 +20,7 @@
 //! --seed N`.
 //!
 //! The simulation does not cover sub-millisecond ordering within a node, the kernel, RocksDB, TLS,
-//! RTP or the admin API's HTTP layer. The crash-point tests (`node/call/tests/crash_points`), the
+//! RTP or the admin API's HTTP layer. The crash-point tests (`node/core/call/tests/crash_points`), the
 //! storage tests and the cluster tests cover those.
 
 mod access;

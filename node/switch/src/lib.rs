@@ -31,7 +31,7 @@
 //! | [`pulse`] | detects a loop that has stopped running | none |
 //! | [`runtime`], [`clock`] | the environment of every component of the node | none |
 //!
-//! Call logic is in `node/call`, slot ownership in `raft/apply`, and failure detection in `raft`.
+//! Call logic is in `node/core/call`, slot ownership in `raft/apply`, and failure detection in `raft`.
 //! All queues are bounded. An excess datagram is dropped and counted, and the peer retransmits it.
 //! A message from a connection waits instead (`backpressure`).
 //!

@@ -16,7 +16,7 @@
 //!
 //! Two identifiers are public and have no MAC. The tag of a stateless response is `hl`, 20 zeros
 //! and `s`. The Call-ID that stands for a dialog in a `Refer-To` is `hl`, the call's ID and `r`;
-//! the tags next to it authenticate it (see `node/call`).
+//! the tags next to it authenticate it (see `node/core/call`).
 
 use crate::ids::hex;
 use crate::{CallId, CallKey, IdentifierKey, SlotId};

@@ -54,7 +54,7 @@ async fn add_a_carrier_a_deck_and_a_profile(tab: &mut Browser, cluster: &Cluster
     assert!(run(cluster, "trunk list --role carrier").contains("paris"));
 
     open(tab, "Rate decks", "Add a deck", &[("name", "retail")]).await;
-    let workbook = "../../node/deck/tests/rates/files/origins.xlsx";
+    let workbook = "../../node/core/deck/tests/rates/files/origins.xlsx";
     let workbook = Path::new(env!("CARGO_MANIFEST_DIR")).join(workbook).canonicalize().unwrap();
     tab.attach("[type=file][accept*=xlsx]", &workbook).await;
     plan(tab, "XLSX").await;

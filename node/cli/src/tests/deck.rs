@@ -1,9 +1,9 @@
-//! Tests of `holdline deck`, using the sample files of `node/deck`.
+//! Tests of `holdline deck`, using the sample files of `node/core/deck`.
 
 use super::*;
 
 fn sample(name: &str) -> String {
-    format!("{}/../deck/tests/rates/files/{name}.csv", env!("CARGO_MANIFEST_DIR"))
+    format!("{}/../core/deck/tests/rates/files/{name}.csv", env!("CARGO_MANIFEST_DIR"))
 }
 
 fn written(text: &str) -> tempfile::NamedTempFile {

@@ -137,7 +137,7 @@ fn every_way_to_save_a_table_gives_the_same_result() {
         }
     }
     has(&shown(&cluster, &["tenant", "export"]), &["Bäckerei", "credit_limit = 1250.5"]);
-    let workbook = include_bytes!("../../../deck/tests/rates/files/numbers.xlsx");
+    let workbook = include_bytes!("../../../core/deck/tests/rates/files/numbers.xlsx");
     has(
         &import(&cluster, "number", workbook, &[]).out,
         &["ignored columns: Note", "line 3: +4930555100", "1 unchanged"],

@@ -2,7 +2,7 @@
 //!
 //! The record does not store outgoing messages. Every message that may have to be retransmitted,
 //! including its branch, tags, Call-ID and CSeq, is a pure function of the record (see
-//! `node/leg`).
+//! `node/core/leg`).
 
 use std::borrow::Cow;
 use std::sync::Arc;

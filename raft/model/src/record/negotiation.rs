@@ -1,6 +1,6 @@
 //! What the relay has offered, answered and agreed on with each peer (RFC 3264; ADR 22).
 //!
-//! `node/sdp` changes these records, and writes our SDP and the relay's session from them.
+//! `node/core/sdp` changes these records, and writes our SDP and the relay's session from them.
 //!
 //! Invariant: every description that a peer of a relayed call is sent is a committed [`LocalSdp`].
 //!

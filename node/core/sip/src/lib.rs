@@ -1,7 +1,7 @@
 //! SIP messages, transactions, stream framing, server location and digest authentication.
 //!
 //! The crate is sans-IO: it has no sockets, clock or randomness. The caller sends the bytes and
-//! supplies the time. Call control is in `node/call`.
+//! supplies the time. Call control is in `node/core/call`.
 
 #![warn(clippy::wildcard_enum_match_arm, clippy::float_arithmetic, clippy::iter_over_hash_type)]
 
