@@ -1,4 +1,4 @@
-//! The OpenAPI document: the declarations of `node/api`, plus the parameters and responses that
+//! The OpenAPI document: the declarations of `node/platform/api`, plus the parameters and responses that
 //! middleware adds to them.
 
 use std::collections::BTreeMap;

@@ -2,7 +2,7 @@
 //!
 //! The crate contains the router (`routes`), authentication (`auth`), the handlers (`resource`), the
 //! one path that calls them (`dispatch`), the middleware of the console (`console`), and an HTTP/1.1
-//! server ([`AdminServer`]). The endpoints and their types are declared in `node/api`. It holds no
+//! server ([`AdminServer`]). The endpoints and their types are declared in `node/platform/api`. It holds no
 //! cluster state; all of that comes from the components in [`Control`], from which each handler and
 //! each middleware takes its handles when the router is built.
 //!

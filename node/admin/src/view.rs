@@ -1,7 +1,7 @@
 //! The view: what a restricted token sees of the resources that it may read.
 //!
 //! Handlers select the rows, with [`Caller::resolve_tenant`]. The view selects the fields. A
-//! tenant's token sees only those that `node/api` marks with `#[view(tenant)]`, so a new field is
+//! tenant's token sees only those that `node/platform/api` marks with `#[view(tenant)]`, so a new field is
 //! hidden until it is marked. A token with the role `support` sees all phone numbers masked
 //! ([`mask`]).
 //!

@@ -1,4 +1,4 @@
-//! Renders views as a table, with the columns that `node/api` declares for them. A column named
+//! Renders views as a table, with the columns that `node/platform/api` declares for them. A column named
 //! `Tenant` links to the pages of the customers.
 
 use holdline_api::{Cell, Grid, Millis, Table};

@@ -1,4 +1,4 @@
-//! The resources, one file each. A file implements the handler trait that `node/api` declares for
+//! The resources, one file each. A file implements the handler trait that `node/platform/api` declares for
 //! the resource, on a type that holds only the handles that it uses.
 
 mod alarm;

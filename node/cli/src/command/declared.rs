@@ -1,4 +1,4 @@
-//! The commands that `node/api` declares with `command: "NOUN VERB"`, such as `user list`.
+//! The commands that `node/platform/api` declares with `command: "NOUN VERB"`, such as `user list`.
 //!
 //! The parameters of the endpoint's path become arguments, and those of its query become options.
 //! If a written command has the same noun, the verb is added to it.

@@ -1,5 +1,5 @@
 //! Reads and describes `KEY=VALUE` arguments. A value's type comes from the declaration of its key in
-//! `node/config`, so that `+49` stays a string and `a,b` becomes a list.
+//! `node/platform/config`, so that `+49` stays a string and `a,b` becomes a list.
 
 use std::collections::BTreeMap;
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! The page of a list that `node/api` declares with `command: "NOUN list"`, and that has no page of
+//! The page of a list that `node/platform/api` declares with `command: "NOUN list"`, and that has no page of
 //! its own. It has the list's columns, and a filter for each query parameter.
 
 use holdline_api as api;

@@ -1,4 +1,4 @@
-//! The tasks around `node/trace`: they record what shards observe, write it to the ring, send it to
+//! The tasks around `node/platform/trace`: they record what shards observe, write it to the ring, send it to
 //! collectors, and serve queries.
 //!
 //! | module | purpose | runs on |

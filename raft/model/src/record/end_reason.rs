@@ -1,5 +1,5 @@
 //! Why a call ended: the one list that CDRs, events, traces, test calls and the console share.
-//! `docs/reference/cdr.md` is generated from it, and `node/trace` has the diagnosis of each reason.
+//! `docs/reference/cdr.md` is generated from it, and `node/platform/trace` has the diagnosis of each reason.
 //!
 //! Invariant: the code that ends a call chooses its reason. Nothing derives it again from a status
 //! code or from text, which a peer may have chosen.

@@ -1,4 +1,4 @@
-//! STIR/SHAKEN signing and verification. The keys are a fake: `node/stir` tests the real ones, and the
+//! STIR/SHAKEN signing and verification. The keys are a fake: `node/platform/stir` tests the real ones, and the
 //! interoperability cases test both together.
 
 use std::collections::BTreeMap;

@@ -3,7 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 #[allow(unreachable_pub, reason = "the module is public in its own crate")]
-#[path = "../../../cluster-tests/harness/src/peers/name_server.rs"]
+#[path = "../../../../cluster-tests/harness/src/peers/name_server.rs"]
 mod name_server;
 
 use std::sync::Arc;

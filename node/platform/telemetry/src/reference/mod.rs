@@ -39,7 +39,7 @@ Filter and alert on this field: the wording of a message may change. In OTLP exp
 ";
 
 fn workspace() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../..")
 }
 
 /// Returns the declared metrics and the `process_*` metrics.

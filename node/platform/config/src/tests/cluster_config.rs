@@ -81,7 +81,7 @@ fn the_example_is_valid() {
 /// `limit simulate` and the API parse limits with serde, so both parsers must agree.
 #[test]
 fn limits_are_read_the_same_way_as_by_serde() {
-    let mut table: toml::Table = include_str!("../../../../deploy/limits.toml").parse().unwrap();
+    let mut table: toml::Table = include_str!("../../../../../deploy/limits.toml").parse().unwrap();
     table.remove("emergency");
     table.insert("cost".to_owned(), toml::toml! { api = "0.5" }.into());
     let expected: LimitConfig = table.clone().try_into().unwrap();

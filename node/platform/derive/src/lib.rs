@@ -1,7 +1,7 @@
-//! The macros with which `node/api` declares its resources. `node/api/src/resource/user.rs` shows
+//! The macros with which `node/platform/api` declares its resources. `node/platform/api/src/resource/user.rs` shows
 //! them in use.
 //!
-//! The macros only arrange tokens: the types and the logic are in `node/api`. Generated code keeps
+//! The macros only arrange tokens: the types and the logic are in `node/platform/api`. Generated code keeps
 //! the spans of the declaration, so that the compiler reports an error at the line that caused it.
 
 mod endpoints;

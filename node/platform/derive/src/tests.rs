@@ -1,4 +1,4 @@
-//! The errors of the macros. `node/api` tests the code that they generate.
+//! The errors of the macros. `node/platform/api` tests the code that they generate.
 
 use proc_macro2::TokenStream;
 use quote::quote;

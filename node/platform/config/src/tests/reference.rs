@@ -7,7 +7,7 @@ use crate::ConfigKey;
 use crate::environment::settings;
 use crate::load::{CLUSTER_KEYS, NODE_KEYS};
 
-const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/configuration.md");
+const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../docs/reference/configuration.md");
 
 const INTRODUCTION: &str = r#"# Configuration reference
 

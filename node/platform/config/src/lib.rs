@@ -79,7 +79,7 @@ pub use tenant_table::TenantTable;
 pub use validate::{read_cluster_file, validate_cluster_text};
 
 /// The example node file that `holdline config example` prints.
-pub const EXAMPLE: &str = include_str!("../../../deploy/node.toml");
+pub const EXAMPLE: &str = include_str!("../../../../deploy/node.toml");
 
 /// The example cluster configuration that `holdline config example --cluster` prints.
-pub const CLUSTER_EXAMPLE: &str = include_str!("../../../deploy/cluster.toml");
+pub const CLUSTER_EXAMPLE: &str = include_str!("../../../../deploy/cluster.toml");
