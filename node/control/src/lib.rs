@@ -2,7 +2,7 @@
 //!
 //! [`start()`] creates the components and returns them in a [`Control`]. Each has one job, and holds
 //! only the handles that it uses. What only the admin API needs is in `node/admin`, and delivery to
-//! the outside is in `node/delivery`.
+//! the outside is in `node/records/delivery`.
 //!
 //! | component | purpose |
 //! |---|---|

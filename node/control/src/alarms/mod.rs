@@ -1,4 +1,4 @@
-//! Raises and clears alarms and alerts. `node/delivery` then notifies the receivers.
+//! Raises and clears alarms and alerts. `node/records/delivery` then notifies the receivers.
 //!
 //! - `reporter` runs on every node. It checks local conditions and exports the alarm metrics.
 //! - `customers` adds the problems of single customers to that report.
