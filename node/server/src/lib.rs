@@ -1,7 +1,7 @@
 //! The composition root: builds a running node from a configuration.
 //!
 //! This crate contains wiring, not policy. The message path is in `node/switch`, the background
-//! tasks are in `node/control` and `node/records/delivery`, and TLS between nodes is in `node/platform/trust`.
+//! tasks are in `node/manage/control` and `node/records/delivery`, and TLS between nodes is in `node/platform/trust`.
 //!
 //! Startup order: data directory, storage, Raft, sockets, switch, RPC server, gossip, delivery,
 //! control, admin API. Shutdown order: drain the slots, transfer leadership, stop everything else.

@@ -406,7 +406,7 @@ async fn lists_are_paged_and_no_form_names_all_customers() {
         assert!(main.contains("id=\"draft\""), "{form}: {main}");
         assert!(!main.contains("c008") && !main.contains("pbx008"), "{form}: {main}");
         let unsorted = main.split_once("Other settings").map(|(_, rest)| attributes(rest, "name"));
-        assert_eq!(unsorted, None, "add these keys to node/console/src/form/groups.rs");
+        assert_eq!(unsorted, None, "add these keys to node/manage/console/src/form/groups.rs");
         for label in main.split("<label for=").skip(1) {
             let (_, words) = label.split_once('>').unwrap();
             assert!(words.starts_with(char::is_uppercase), "{form}: {words}");

@@ -1,6 +1,6 @@
 //! The contract between the console's pages and the node that serves them.
 //!
-//! `node/console` renders pages and knows only this crate. `node/admin` checks each request's origin,
+//! `node/manage/console` renders pages and knows only this crate. `node/manage/admin` checks each request's origin,
 //! signs users in, limits the load, and gives the pages a [`ConsoleHost`].
 
 use std::fmt::Display;

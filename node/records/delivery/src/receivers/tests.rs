@@ -1,5 +1,5 @@
 //! Tests of how a receiver's settings become the URL and the headers of its requests. The crash
-//! points of notifications are tested together with those of the alarms, in `node/control`.
+//! points of notifications are tested together with those of the alarms, in `node/manage/control`.
 
 use std::path::Path;
 

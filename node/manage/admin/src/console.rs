@@ -1,5 +1,5 @@
 //! The middleware of the web console: the origin policy ([`origins`]), sign-in ([`oidc`]) and
-//! admission control ([`budget`]). The pages are in `node/console`, and reach the node only through
+//! admission control ([`budget`]). The pages are in `node/manage/console`, and reach the node only through
 //! the [`ConsoleHost`] that this module adds to their requests.
 //!
 //! Invariant: a page's requests to the API pass through all of its middleware, like those of any

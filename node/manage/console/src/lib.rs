@@ -9,7 +9,7 @@
 //! | `/progress` | how far an upload is |
 //! | `/calls.csv`, `/billing.csv`, `/statement.csv`, `/deck/NAME`, `/pcap/ID`, `/audio/ID` | downloads |
 //!
-//! The crate depends only on `node/platform/api`. `node/admin` wraps its routes with the origin policy, adds
+//! The crate depends only on `node/platform/api`. `node/manage/admin` wraps its routes with the origin policy, adds
 //! those for sign-in, and gives each request a [`holdline_api::console::ConsoleHost`].
 //!
 //! Invariants: everything that a page shows or changes goes through the admin API with the user's

@@ -238,7 +238,7 @@ fn the_alarms_reference_is_current() {
         AlarmTable::MAX_SILENCES,
         AlarmTable::MAX_RECEIVERS,
     );
-    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference");
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../docs/reference");
     let path = directory.join("alarms.md");
     if std::env::var_os("HOLDLINE_UPDATE_DOCS").is_some() {
         std::fs::create_dir_all(directory).unwrap();

@@ -1,7 +1,7 @@
 //! The control plane of a node: the leader's tasks, health, and the activation of the configuration.
 //!
 //! [`start()`] creates the components and returns them in a [`Control`]. Each has one job, and holds
-//! only the handles that it uses. What only the admin API needs is in `node/admin`, and delivery to
+//! only the handles that it uses. What only the admin API needs is in `node/manage/admin`, and delivery to
 //! the outside is in `node/records/delivery`.
 //!
 //! | component | purpose |

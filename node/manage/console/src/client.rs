@@ -42,7 +42,7 @@ impl FromRequestParts<Arc<WebConsole>> for ConsoleUser {
         let host = parts.extensions.get::<Arc<dyn ConsoleHost>>().cloned();
         let client = ApiClient {
             console: Arc::clone(console),
-            host: host.expect("node/admin adds a host to every request"),
+            host: host.expect("node/manage/admin adds a host to every request"),
             authorization: authorization(&parts.headers)?,
         };
         Ok(Self { identity: client.identify().await?, client })
