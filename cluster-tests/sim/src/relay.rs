@@ -12,9 +12,9 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures::FutureExt as _;
-use holdline_media::protocol::{FromRelay, RelayStatus, ToRelay};
 use holdline_model::CallId;
 use holdline_model::media::{Endpoint, Latch, MediaQuality, MediaReport, Observed, Session};
+use holdline_relay::protocol::{FromRelay, RelayStatus, ToRelay};
 use holdline_switch::media::{Relay, RelayLink};
 use holdline_switch::runtime::NodeRuntime;
 use parking_lot::Mutex;

@@ -13,6 +13,6 @@ use crate::keys;
 pub(crate) fn parts(config: &Config, relay: Option<Arc<dyn Relay>>) -> Option<MediaParts> {
     let relay = relay.filter(|_| !config.sip.addresses.is_empty())?;
     let secret = keys::media_secret(&config.cluster.key);
-    let keys = Arc::new(MediaKeys { secret, fingerprint: holdline_media::fingerprint });
+    let keys = Arc::new(MediaKeys { secret, fingerprint: holdline_relay::fingerprint });
     Some(MediaParts { relay, settings: MediaRelay { keys, ports: config.media.ports.clone() } })
 }

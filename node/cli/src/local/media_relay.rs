@@ -18,7 +18,7 @@ pub(crate) fn command(workers: NonZeroUsize) -> std::io::Result<ChildRelay> {
 pub(crate) fn run_if_requested() -> Option<ExitCode> {
     let (name, run): (_, fn() -> std::io::Result<()>) =
         match std::env::args_os().nth(1)?.to_str()? {
-            ChildRelay::RELAY => (c"holdline-media", holdline_media::run),
+            ChildRelay::RELAY => (c"holdline-media", holdline_relay::run),
             ChildRelay::AUDIO_WORKER => (c"holdline-audio", holdline_audio::run_worker),
             ChildRelay::AUDIO_DECODER => (c"holdline-decode", holdline_audio::run_decoder),
             _ => return None,

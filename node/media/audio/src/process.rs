@@ -4,9 +4,9 @@ use std::io::{self, ErrorKind, Read as _, Write as _};
 use std::os::fd::{AsFd as _, AsRawFd as _, BorrowedFd};
 use std::time::{Duration, Instant};
 
-use holdline_media::link::Link;
-use holdline_media::pipe::{Input, Reader, Writer};
-use holdline_media::sandbox::{self, Allowed};
+use holdline_relay::link::Link;
+use holdline_relay::pipe::{Input, Reader, Writer};
+use holdline_relay::sandbox::{self, Allowed};
 use mio::unix::SourceFd;
 use mio::{Events, Interest, Poll, Token};
 use nix::libc;

@@ -1,4 +1,4 @@
-//! The messages between a node and an audio worker, framed as in [`holdline_media::protocol`].
+//! The messages between a node and an audio worker, framed as in [`holdline_relay::protocol`].
 //!
 //! The worker keeps one queue of audio for each leg, which the node fills. It knows nothing of files,
 //! URLs or scripts.
@@ -132,7 +132,7 @@ pub enum FromAudio {
 pub struct AudioStatus {
     /// The number of packets that it has produced.
     pub packets: u64,
-    /// The number of those that were more than [`holdline_media::protocol::LATE_AFTER`] behind their time.
+    /// The number of those that were more than [`holdline_relay::protocol::LATE_AFTER`] behind their time.
     pub late: u64,
     /// The CPU time that it has used, in thousandths of one core.
     pub load_permille: u32,

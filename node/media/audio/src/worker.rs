@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
-use holdline_media::protocol::LATE_AFTER;
+use holdline_relay::protocol::LATE_AFTER;
 use holdline_types::audio::{AudioLeg, AudioPacket, Forked, Pressed, Tracks};
 use holdline_types::conference::{ConferenceId, Mixed};
 use holdline_types::{CallId, LegId};

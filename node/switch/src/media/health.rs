@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use holdline_media::protocol::RelayStatus;
+use holdline_relay::protocol::RelayStatus;
 use parking_lot::Mutex;
 use tracing::{info, warn};
 

@@ -33,10 +33,10 @@ use std::time::Duration;
 use futures::FutureExt as _;
 use holdline_call::MediaRelay;
 use holdline_cluster::ownership::SlotTable;
-use holdline_media::protocol::{FromRelay, RejectedSource, ToRelay};
 use holdline_model::media::{MediaState, Observed};
 use holdline_model::{CallId, CallRecord, Format, NodeUp, SlotId};
 use holdline_raft::{Action, AppliedEffect, Subscription};
+use holdline_relay::protocol::{FromRelay, RejectedSource, ToRelay};
 use holdline_sdp::MediaKeys;
 use holdline_storage::{StateError, StateReader};
 use tokio::sync::watch;
@@ -349,7 +349,7 @@ impl Supervisor {
                 Observed::Audio { .. } => {}
                 Observed::Silence(_) if self.state.format() < Format::V2 => {}
                 _ => {
-                    holdline_media::encrypt_keys(&self.keys.secret, &mut report);
+                    holdline_relay::encrypt_keys(&self.keys.secret, &mut report);
                     self.reports.push(report);
                 }
             },
@@ -408,7 +408,7 @@ fn read_call(
         session = holdline_sdp::session_at(anchor, &record, learned, keys);
     }
     if let Some(session) = &mut session {
-        holdline_media::decrypt_keys(&keys.secret, session);
+        holdline_relay::decrypt_keys(&keys.secret, session);
     }
     let relayed = Relayed { anchors: media.anchors().collect(), session };
     Ok(Some(ReadCall { relayed, planned }))

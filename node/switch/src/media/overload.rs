@@ -5,7 +5,7 @@
 
 use std::time::{Duration, Instant};
 
-use holdline_media::protocol::{Dropped, RelayStatus};
+use holdline_relay::protocol::{Dropped, RelayStatus};
 
 /// A worker is behind if one in this many of its packets are late or lost, and at least [`MIN_PACKETS`].
 const BEHIND_ONE_IN: u64 = 20;

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::ops::RangeInclusive;
 
-use holdline_media::protocol::Reserved;
 use holdline_model::NodeRecord;
+use holdline_relay::protocol::Reserved;
 use holdline_routing::{Names, Trunk, TrunkAddress, TrunkRole};
 
 use crate::peer_index::advertised_address;

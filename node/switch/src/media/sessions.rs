@@ -6,9 +6,9 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::{IpAddr, SocketAddr};
 
-use holdline_media::protocol::ToRelay;
 use holdline_model::media::{MediaState, Session};
 use holdline_model::{CallId, Millis, SlotId};
+use holdline_relay::protocol::ToRelay;
 use tokio::time::Instant;
 
 /// An active relayed call.

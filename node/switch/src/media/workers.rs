@@ -12,8 +12,8 @@ use std::num::NonZeroUsize;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use holdline_media::protocol::{FromRelay, Reserved, ToRelay};
 use holdline_model::CallId;
+use holdline_relay::protocol::{FromRelay, Reserved, ToRelay};
 use tokio::time::Instant;
 use tracing::error;
 

@@ -4,7 +4,7 @@ use std::io::{Read as _, Write as _};
 use std::os::fd::AsFd as _;
 use std::os::unix::net::{UnixDatagram, UnixStream};
 
-use holdline_media::protocol::{decode, encode};
+use holdline_relay::protocol::{decode, encode};
 
 use super::*;
 

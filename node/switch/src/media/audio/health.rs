@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use holdline_audio::protocol::AudioStatus;
-use holdline_media::protocol::RelayStatus;
 use holdline_model::Name;
+use holdline_relay::protocol::RelayStatus;
 use parking_lot::Mutex;
 
 use super::pool::Pool;
