@@ -56,7 +56,7 @@ pub use holdline_types::{
     Cidr, ClockReading, ClusterId, Currency, DialedNumber, Epoch, Flow, Format, GroupId,
     IdentifierKey, IdentifierKind, Incarnation, InvalidCidr, InvalidCurrency, InvalidMoney,
     InvalidNodeAddress, InvalidPrice, Millis, Money, Name, NodeAddress, NodeId, NumberForm,
-    PeerCertificate, Price, SlotId, Step, Transport, TrunkKey, UtcOffset, counted,
+    PeerCertificate, Price, SlotId, Step, Transport, TrunkKey, USERS, UtcOffset, counted,
     country_code_digits, hash, international, is_private, is_valid_for, mutant, normalized,
     persistent, plain, plural,
 };

@@ -37,7 +37,6 @@ mod listing;
 mod loopback;
 mod media;
 mod negotiate;
-mod options;
 mod output;
 mod overloads;
 mod pacer;
@@ -63,7 +62,7 @@ pub use event::{
 };
 pub use gained::GainedCall;
 pub use gaps::Gap;
-pub use holdline_leg::header_policy::is_editable;
+pub use holdline_leg::CallOptions;
 pub use holdline_registrar::{
     Directory, LoginCounts, NoUsers, RegistrarOptions, USERS, Unreadable,
 };
@@ -71,7 +70,6 @@ pub use holdline_registrar::{KeepaliveOptions, Keepalives, NatKeepalive, PushOpt
 pub use holdline_routing::Addresses;
 pub use input::Input;
 pub use loopback::is_loopback_request;
-pub use options::{CallOptions, InvalidOptions};
 pub use output::{CallPush, Output, Query, Undecided};
 pub use overloads::Overloads;
 pub use quota::{QuotaUsage, TenantQuota, TenantQuotas, WorkKind};

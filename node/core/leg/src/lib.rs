@@ -24,6 +24,7 @@ pub mod digest;
 mod guarded_body;
 pub mod header_policy;
 mod leg;
+mod options;
 mod reach;
 pub mod reply;
 mod transaction;
@@ -32,6 +33,7 @@ mod view;
 
 pub use compose::{CancelReason, Content, InviteResponse, Request, request_id};
 pub use leg::{ActiveLeg, Leg, LegEnv, LegEvent, LegOutput, Peer};
+pub use options::{CallOptions, InvalidOptions};
 pub use reach::{PeerReach, TrunkHosts, is_leg_of_user};
 pub use transaction::{Served, ServerTransaction};
 pub use udp_mtu::{LargeRequests, MAX_DATAGRAM_BYTES, WithoutTcp};

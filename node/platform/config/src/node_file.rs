@@ -16,7 +16,7 @@ use std::net::IpAddr;
 use std::num::NonZeroUsize;
 use std::path::PathBuf;
 
-use holdline_call::CallOptions;
+use holdline_leg::CallOptions;
 use holdline_model::{Name, NodeId, NodeRole};
 use holdline_storage::DataDirIdentity;
 

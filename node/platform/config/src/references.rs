@@ -7,10 +7,9 @@
 use std::collections::BTreeSet;
 use std::slice::from_ref;
 
-use holdline_call::USERS;
 use holdline_model::access::SELFTEST_TENANT;
 use holdline_model::limit::Operation;
-use holdline_model::{CdrFilter, Name};
+use holdline_model::{CdrFilter, Name, USERS};
 use holdline_routing::Route;
 
 use crate::edit::ConfigSection;

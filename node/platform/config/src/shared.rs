@@ -40,10 +40,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdline_call::{CallOptions, RegistrarOptions, USERS};
+use holdline_leg::CallOptions;
 use holdline_model::limit::CustomerLimits;
 use holdline_model::limits::MAX_FRAUD_RULES;
-use holdline_model::{Cidr, Name};
+use holdline_model::{Cidr, Name, USERS};
+use holdline_registrar::RegistrarOptions;
 use holdline_routing::{
     Announcements, ApplicationRoute, Barring, DialPlan, Route, Routing, RoutingError, TrunkAddress,
     TrunkGroup, TrunkOptions, TrunkRole,

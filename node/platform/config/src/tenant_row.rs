@@ -4,9 +4,8 @@ use std::fmt;
 use std::path::Path;
 use std::sync::{Arc, LazyLock};
 
-use holdline_call::USERS;
-use holdline_model::Name;
 use holdline_model::tenant::{MAX_ROW_BYTES, TenantRecord, TenantTerms};
+use holdline_model::{Name, USERS};
 use holdline_routing::{TenantDomain, TenantRoutes};
 
 use crate::cipher::SecretCipher;

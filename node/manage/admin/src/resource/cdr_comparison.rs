@@ -298,7 +298,7 @@ impl RowReader<'_> {
         let trunk_in = trunk_in
             .map(|(_, name)| name)
             .or(fallback)
-            .filter(|name| *name != holdline_call::USERS)
+            .filter(|name| *name != holdline_model::USERS)
             .map(|name| Name::from(shortened(name)));
         let of_trunk = trunk_in
             .as_ref()

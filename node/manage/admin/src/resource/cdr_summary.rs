@@ -50,7 +50,7 @@ impl CdrSummaryApi<Context> for CdrSummaries {
             let is_customer =
                 |name: &Name| routing.trunk(name).is_some() && !routing.is_carrier(name);
             summary
-                .join_carriers(|name| name.as_str() != holdline_call::USERS && !is_customer(name));
+                .join_carriers(|name| name.as_str() != holdline_model::USERS && !is_customer(name));
         }
         let retention = self.replica.state.cdr_retention();
         if let Some(gap_start) = summary.gaps.first().map(|gap| gap.start)

@@ -5,12 +5,13 @@ use std::sync::Arc;
 
 use holdline_api::kind::{BadRequest, NotFound};
 use holdline_api::{Problem, RouteApi, RouteTargetView, RouteTestBody, RouteTestView, time};
-use holdline_call::{CallEngine, CallOptions, RejectReason, RouteExplanation, TestedCall, USERS};
+use holdline_call::{CallEngine, RejectReason, RouteExplanation, TestedCall};
 use holdline_control::Control;
+use holdline_leg::CallOptions;
 use holdline_limit::Accounts;
 use holdline_model::balance::PAYMENT_REQUIRED;
 use holdline_model::{
-    CallId, CallRecord, Cause, Cdr, CdrId, Cidr, ClockReading, EndReason, Flow, Name,
+    CallId, CallRecord, Cause, Cdr, CdrId, Cidr, ClockReading, EndReason, Flow, Name, USERS,
 };
 use holdline_replica::{Replica, ReplicaError};
 use holdline_routing::TrunksView;

@@ -469,7 +469,7 @@ pub(super) fn users_of(
 fn other_limits(table: &TenantTable, tenant: &Name) -> Vec<String> {
     let config = table.document();
     let own = table.trunks_of(tenant).map(|trunk| trunk.name.as_str());
-    let own: BTreeSet<&str> = own.chain([holdline_call::USERS]).collect();
+    let own: BTreeSet<&str> = own.chain([holdline_model::USERS]).collect();
     let includes = |tenants: &[Name]| tenants.is_empty() || tenants.contains(tenant);
     let applies = |matches: &Match| {
         let has_own_trunk = matches.trunk.iter().any(|trunk| own.contains(trunk.as_str()));

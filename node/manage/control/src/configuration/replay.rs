@@ -5,9 +5,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use holdline_api::{CallMoveView, ReroutedView};
-use holdline_call::USERS;
 use holdline_model::access::SELFTEST_TENANT;
-use holdline_model::{Cdr, Millis};
+use holdline_model::{Cdr, Millis, USERS};
 use holdline_replica::Replica;
 use holdline_routing::{Destination, Routing};
 use holdline_storage::{CdrQuery, CdrReadError, StateReader};

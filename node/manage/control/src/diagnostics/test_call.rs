@@ -8,10 +8,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdline_api::{TestCallBody, TestCallView};
-use holdline_call::{Originate, USERS};
+use holdline_call::Originate;
 use holdline_model::access::SELFTEST_TENANT;
 use holdline_model::program::CallError;
-use holdline_model::{CallId, Cdr, EndReason, Transport};
+use holdline_model::{CallId, Cdr, EndReason, Transport, USERS};
 use holdline_replica::Replica;
 use holdline_routing::Routing;
 use holdline_switch::active_config::ActiveConfig;

@@ -5,7 +5,8 @@ use std::net::SocketAddr;
 use std::num::NonZeroUsize;
 use std::path::PathBuf;
 
-use holdline_call::{CallOptions, CapacityOptions};
+use holdline_call::CapacityOptions;
+use holdline_leg::CallOptions;
 use holdline_model::{AddressScope, Listener, Name, NodeRole, Transport};
 use holdline_sip::locate::LocateRequest;
 use holdline_transport::{ClientCertificates, StreamOptions, TlsFiles};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use holdline_call::CallOptions;
+use holdline_leg::CallOptions;
 use holdline_model::SessionTimer;
 use holdline_model::limits::MAX_MESSAGE_BYTES;
 use holdline_sip::transaction::TimerConfig;

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::path::PathBuf;
 
-use holdline_call::PushOptions;
+use holdline_registrar::PushOptions;
 
 use super::alarms::{is_url_without_credentials, parse_signing_key};
 use crate::error::{InvalidValue, invalid, is_not};

@@ -2,8 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use holdline_call::USERS;
-use holdline_model::{Currency, Name, Price};
+use holdline_model::{Currency, Name, Price, USERS};
 use holdline_routing::{Route, UnpricedPolicy};
 
 use super::SharedConfig;

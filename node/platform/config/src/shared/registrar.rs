@@ -1,7 +1,7 @@
 //! `[registrar]`: limits and expiry times for registrations.
 
-use holdline_call::{NatKeepalive, RegistrarOptions};
 use holdline_model::limits::{MAX_BINDINGS_PER_AOR, MAX_SUBSCRIPTIONS, MAX_TARGETS};
+use holdline_registrar::{NatKeepalive, RegistrarOptions};
 
 use super::trunk_auth::algorithm_list;
 use crate::reader::{Table, keys, ty};

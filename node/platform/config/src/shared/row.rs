@@ -7,11 +7,10 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use holdline_call::USERS;
-use holdline_model::Name;
 use holdline_model::limit::Capacity;
 use holdline_model::media::MediaPolicy;
 use holdline_model::tenant::{TenantLimits, TenantTerms, qualified};
+use holdline_model::{Name, USERS};
 use holdline_routing::{ApplicationRoute, Barring, TrunkRole};
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 
-use holdline_call::is_editable;
+use holdline_leg::header_policy::is_editable;
 use holdline_model::StirResult;
 use holdline_routing::{
     Conditions, Country, DialPlan, HeaderAction, Hosts, NumberEdit, NumberFormat, NumberRule,

@@ -6,9 +6,8 @@ use std::num::NonZeroU16;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use holdline_call::USERS;
 use holdline_model::limit::Capacity;
-use holdline_model::{CertificatePolicy, Name, Transport};
+use holdline_model::{CertificatePolicy, Name, Transport, USERS};
 use holdline_routing::{
     Cidr, Country, DialogKeepalive, DiversionPolicy, LocalAddress, RedirectPolicy, ReferPolicy,
     RuleStage, Rules, Trunk, TrunkAddress, TrunkAuth, TrunkLocal, TrunkPolicy, TrunkProxy,

@@ -1,6 +1,6 @@
 use std::time::Duration;
 
-use holdline_call::USERS;
+use holdline_model::USERS;
 use holdline_model::media::{DtmfMode, Latching, MediaMode, MediaPolicy, SrtpKeying, SrtpMode};
 
 use super::load_cluster;

@@ -1,4 +1,4 @@
-//! The limits and timeouts of an engine.
+//! The limits and timeouts of calls and their legs. The configuration fills them in, and the engine follows them.
 
 use std::num::{NonZeroU32, NonZeroUsize};
 use std::time::Duration;
@@ -6,7 +6,7 @@ use std::time::Duration;
 use holdline_model::{Name, SessionTimer};
 use holdline_sip::transaction::TimerConfig;
 
-/// The limits and timeouts of a [`crate::CallEngine`]. Fixed bounds are in
+/// The limits and timeouts of a call engine. Fixed bounds are in
 /// [`holdline_model::limits`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CallOptions {
@@ -14,7 +14,7 @@ pub struct CallOptions {
     pub pop: Name,
     /// Try TCP first for a request that is too large for UDP.
     pub large_over_tcp: bool,
-    /// The maximum number of active calls in all engines that share a [`crate::CallCapacity`]. Further
+    /// The maximum number of active calls in all engines of a node. Further
     /// calls get a stateless 503 with Retry-After.
     pub max_calls: NonZeroUsize,
     /// The maximum size in bytes of a message from a non-trunk source. Larger requests get 513, and
