@@ -12,32 +12,13 @@ use std::num::NonZeroUsize;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use holdline_guard::{CapacityOptions, TenantQuota};
 use holdline_model::limits::is_within_share;
 use holdline_model::{Admission, CallRecord, LegRecord, Name, Phase};
 use holdline_registrar::Registrar;
 use parking_lot::Mutex;
 
 use crate::pacer::TrunkPacer;
-use crate::quota::TenantQuota;
-
-/// The capacity limits of a node.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct CapacityOptions {
-    /// The memory for all calls, in bytes. At the limit new calls get 503.
-    pub bytes: NonZeroUsize,
-    /// The maximum number of active calls placed by one user. Further calls get 503, except
-    /// emergency calls.
-    pub user_calls: NonZeroUsize,
-    /// The memory for one user's calls, in bytes. Enforced like `user_calls`.
-    pub user_bytes: NonZeroUsize,
-}
-
-impl Default for CapacityOptions {
-    fn default() -> Self {
-        let size = |bytes| NonZeroUsize::new(bytes).unwrap_or(NonZeroUsize::MIN);
-        Self { bytes: size(1 << 30), user_calls: size(100), user_bytes: size(8 << 20) }
-    }
-}
 
 /// The capacity accounting of a node, shared by its engines.
 #[derive(Debug, Default)]
@@ -323,7 +304,7 @@ mod tests {
         let bytes = NonZeroUsize::new(900_000).unwrap();
         let capacity =
             Arc::new(CallCapacity::new(CapacityOptions { bytes, ..CapacityOptions::default() }));
-        let quotas = crate::quota::TenantQuotas::default();
+        let quotas = holdline_guard::TenantQuotas::default();
         let [greedy, other] = ["greedy", "other"].map(|name| quotas.of(&name.into()));
         let mut guards = Vec::new();
         while capacity.has_share(&greedy) {

@@ -4,6 +4,7 @@ use std::num::NonZeroU32;
 use std::sync::Arc;
 use std::time::Duration;
 
+use holdline_guard::{TenantQuota, TenantQuotas};
 use holdline_leg::{LargeRequests, TrunkHosts, WithoutTcp};
 use holdline_model::number::NumberTable;
 use holdline_model::{Flow, Format, Millis, Name, Target, Transport, UtcOffset};
@@ -12,7 +13,7 @@ use holdline_routing::{
     StirKeys, Trunk, TrunkRole,
 };
 
-use crate::{CallCapacity, CallOptions, EmergencyRate, TenantQuota, TenantQuotas};
+use crate::{CallCapacity, CallOptions, EmergencyRate};
 
 /// The most probes per second and trunk for legs that could not be moved. Each costs a commit, and they
 /// go on for as long as their calls.

@@ -41,7 +41,6 @@ mod output;
 mod overloads;
 mod pacer;
 mod peers;
-mod quota;
 mod recording;
 mod referral;
 mod rejected_requests;
@@ -53,7 +52,7 @@ mod stir;
 
 pub use admission::Originate;
 pub use allowance::{Allowance, Allowed, EmergencyRate, Throttled, Unlimited};
-pub use capacity::{CallCapacity, CapacityOptions};
+pub use capacity::CallCapacity;
 pub use engine::{CallEngine, NewCall, RouteExplanation, TestedCall, claimed_users};
 pub use environment::MediaRelay;
 pub use event::{
@@ -72,4 +71,3 @@ pub use input::Input;
 pub use loopback::is_loopback_request;
 pub use output::{CallPush, Output, Query, Undecided};
 pub use overloads::Overloads;
-pub use quota::{QuotaUsage, TenantQuota, TenantQuotas, WorkKind};

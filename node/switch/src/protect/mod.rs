@@ -43,12 +43,15 @@ use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use allowances::Allowances;
 use arc_swap::ArcSwap;
-use holdline_call::TenantQuotas;
+use ban_sync::BanEvent;
+use emergency::{Bypass, EmergencyLimiter, RegisteredSources};
+use heavy_tenants::HeavyTenants;
 use holdline_config::{EmergencyRates, ProtectionConfig};
 use holdline_guard::{
     AdmissionGate, Bans, CidrSet, GateClosed, HashSeed, Meter, MeterRate, MinDelays, OfferedLoad,
-    OverloadState, ShardDelay, SourceVerdict,
+    OverloadState, ShardDelay, SourceVerdict, TenantQuotas,
 };
 use holdline_model::{IdentifierKey, Name, NodeId};
 use holdline_routing::Routing;
@@ -56,16 +59,12 @@ use holdline_sip::digest::NonceKey;
 use holdline_sip::message::Message;
 use holdline_storage::StateReader;
 use parking_lot::Mutex;
-use tokio::sync::mpsc;
-
-use crate::clock::Clock;
-use allowances::Allowances;
-use ban_sync::BanEvent;
-use emergency::{Bypass, EmergencyLimiter, RegisteredSources};
-use heavy_tenants::HeavyTenants;
 use pressure::Pressure;
 use source_limiters::SourceLimiters;
+use tokio::sync::mpsc;
 use tops::TopTalkers;
+
+use crate::clock::Clock;
 
 /// This node's protection state, shared by the dispatcher, the shards and the admin API.
 #[derive(Debug)]

@@ -11,13 +11,13 @@
 
 use std::sync::Arc;
 
+use holdline_guard::{BYTES_PER_COMMIT, TenantQuota, WorkKind};
 use holdline_model::{CallChange, CallRecord, LegId, Millis, Name, Target};
 use holdline_registrar::Registrar;
 use serde::{Deserialize, Serialize};
 
 use crate::capacity::{CapacityGuard, Originator, bytes_of};
 use crate::environment::Environment;
-use crate::quota::{BYTES_PER_COMMIT, TenantQuota, WorkKind};
 
 /// The commits that every call may make. An ordinary call needs five.
 const ALLOWANCE: u64 = 16;

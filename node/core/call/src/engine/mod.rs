@@ -38,7 +38,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdline_guard::{Meter, MeterRate};
+use call_table::CallTable;
+use holdline_guard::{Meter, MeterRate, TenantQuotas};
 use holdline_leg::reply::{self, ErrorResponse, label, status_of};
 use holdline_leg::{LegOutput as _, RequestKind};
 use holdline_model::hash::mix;
@@ -50,6 +51,7 @@ use holdline_registrar::{Directory, Registrar, RegistrarOptions};
 use holdline_routing::{Certificates, Listeners, Names, Routing, Selector, Steps, StirKeys};
 use holdline_sip::digest::NonceKey;
 use holdline_sip::message::{Message, Method, ParseError, ParseErrorKind, ReceivedRequest, Via};
+use identify::Authenticator;
 use rand::{Rng as _, SeedableRng as _};
 use rand_chacha::ChaCha20Rng;
 
@@ -60,11 +62,8 @@ use crate::controller::{
 use crate::environment::Environment;
 use crate::{
     Allowance, CallCapacity, CallOptions, DropReason, EmergencyRate, Event, GainedCall, Input,
-    Output, Query, RejectReason, TenantQuotas, Undecided, link, loopback,
+    Output, Query, RejectReason, Undecided, link, loopback,
 };
-
-use call_table::CallTable;
-use identify::Authenticator;
 pub use identify::claimed_users;
 pub use load_shedding::NewCall;
 use outages::Outages;

@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use holdline_guard::{TenantQuota, WorkKind};
 use holdline_leg::reply::{self, ErrorResponse};
 use holdline_model::limit::Operation;
 use holdline_model::limits::is_within_share;
@@ -19,7 +20,7 @@ use crate::admission::{Caller, IdentifiedCall, calling_user, is_emergency, named
 use crate::capacity::Originator;
 use crate::controller::{CallInput, NO_DIALOG};
 use crate::rejection::Rejection;
-use crate::{DropReason, RejectReason, TenantQuota, WorkKind, session_timer};
+use crate::{DropReason, RejectReason, session_timer};
 
 /// A tenant with fewer calls than this never counts as greedy, so that a small node is not divided.
 const MIN_SHARE: usize = 256;

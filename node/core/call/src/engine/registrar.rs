@@ -1,6 +1,7 @@
 //! Connects the registrar (`holdline-registrar`) to the engine's slots, rate limits, read barrier
 //! and outputs.
 
+use holdline_guard::{BYTES_PER_COMMIT, WorkKind};
 use holdline_leg::reply::ErrorResponse;
 use holdline_model::limit::Operation;
 use holdline_model::{Millis, Reply, SlotId};
@@ -13,7 +14,6 @@ use holdline_sip::message::ReceivedRequest;
 use super::CallEngine;
 use super::identify::named_in;
 use super::read_barrier::AwaitingApply;
-use crate::quota::{BYTES_PER_COMMIT, WorkKind};
 use crate::rejection::Rejection;
 use crate::{CallOptions, DropReason, Event, Output, RejectReason, Undecided};
 

@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use holdline_guard::WorkKind;
 use holdline_leg::header_policy::{DIALOG_EVENT, MESSAGE_SUMMARY_EVENT};
 use holdline_leg::reply::{self, ErrorResponse};
 use holdline_model::limit::Operation;
@@ -17,7 +18,7 @@ use super::timers::{Timer, Timers};
 use crate::admission::{IdentifiedCall, NamedDialogs, Unroutable};
 use crate::controller::{CallFate, Ctx, NO_DIALOG, Standalone, StandaloneInput, token_and};
 use crate::rejection::Rejection;
-use crate::{CallOptions, DropReason, RejectReason, WorkKind};
+use crate::{CallOptions, DropReason, RejectReason};
 
 /// The maximum number of records in one engine. Apply enforces lower limits on the committed ones.
 const MAX_RECORDS: usize = 600_000;

@@ -8,9 +8,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use holdline_call::{
-    Addresses, CallCapacity, CapacityOptions, Directory, DropReason, Event, Input,
-    RegistrarOptions, Unreadable,
+    Addresses, CallCapacity, Directory, DropReason, Event, Input, RegistrarOptions, Unreadable,
 };
+use holdline_guard::CapacityOptions;
 use holdline_kit::consensus::{IDENTIFIER_KEY, one_cps_class};
 use holdline_kit::money::{cents, priced};
 use holdline_model::limit::{ClassConfig, LimitAction, LimitConfig};

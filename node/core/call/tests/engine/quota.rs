@@ -3,7 +3,8 @@
 use std::num::{NonZeroU32, NonZeroUsize};
 use std::sync::Arc;
 
-use holdline_call::{RegistrarOptions, RejectReason, TenantQuotas, WorkKind};
+use holdline_call::{RegistrarOptions, RejectReason};
+use holdline_guard::{TenantQuotas, WorkKind};
 use holdline_kit::consensus::IDENTIFIER_KEY;
 use holdline_routing::{Route, Routing};
 use holdline_sip::digest::NonceKey;

@@ -4,15 +4,14 @@ use std::collections::BTreeMap;
 use std::num::NonZeroUsize;
 use std::sync::Arc;
 
+use holdline_call::{Authentication, CallCapacity, Event, Input, Registration, RejectReason};
+use holdline_guard::CapacityOptions;
 use holdline_sip::digest::Challenge;
 use holdline_sip::message::{HeaderName, Message};
 
 use super::driver::SLOT;
 use super::registrar_world::*;
 use super::was_rejected;
-use holdline_call::{
-    Authentication, CallCapacity, CapacityOptions, Event, Input, Registration, RejectReason,
-};
 
 fn contact_of(answer: &Message) -> Vec<&str> {
     answer.list(HeaderName::Contact)

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::num::NonZeroUsize;
 use std::path::PathBuf;
 
-use holdline_call::CapacityOptions;
+use holdline_guard::CapacityOptions;
 use holdline_leg::CallOptions;
 use holdline_model::{AddressScope, Listener, Name, NodeRole, Transport};
 use holdline_sip::locate::LocateRequest;

@@ -15,7 +15,7 @@ mod watch;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use holdline_guard::{Meter, MeterRate};
+use holdline_guard::{BYTES_PER_COMMIT, Meter, MeterRate, TenantQuota, WorkKind};
 use holdline_leg::header_policy::{TrustBoundary, filter_headers};
 use holdline_leg::reply::{ErrorResponse, label, status_of};
 use holdline_leg::{ActiveLeg, Leg, LegEnv, LegEvent, LegView, RequestKind, Served, dialog};
@@ -30,7 +30,6 @@ use holdline_sip::message::{Builder, HeaderName, Message, Method, ReceivedReques
 use super::scope::{TOO_MANY, is_from};
 use super::{CallFate, Ctx, NO_DIALOG};
 use crate::capacity::{CapacityGuard, Originator, bytes_of};
-use crate::quota::{BYTES_PER_COMMIT, TenantQuota, WorkKind};
 use crate::{DropReason, Event, Output, RejectReason, Undecided};
 
 pub(crate) use watch::DIALOG_INFO;

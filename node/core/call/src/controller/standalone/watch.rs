@@ -9,6 +9,7 @@
 
 use std::fmt::Write as _;
 
+use holdline_guard::WorkKind;
 use holdline_leg::{Content, Request, RequestKind, Served};
 use holdline_model::{
     Aor, CallRecord, LegId, LegState, Millis, Phase, SubscriptionEnd, SubscriptionState, Watch,
@@ -19,7 +20,6 @@ use holdline_sip::message::{HeaderName, Method, ReceivedRequest};
 
 use super::{Standalone, ends_subscription};
 use crate::controller::Ctx;
-use crate::quota::WorkKind;
 
 /// The media type of our documents.
 pub(crate) const DIALOG_INFO: &str = "application/dialog-info+xml";

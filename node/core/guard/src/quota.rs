@@ -8,12 +8,12 @@
 //! holds up the end of a call, its billing or a takeover.
 
 use std::collections::BTreeMap;
-use std::num::NonZeroU32;
+use std::num::{NonZeroU32, NonZeroUsize};
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdline_model::persistent::PersistentMap;
-use holdline_model::{Millis, Name};
+use holdline_types::persistent::PersistentMap;
+use holdline_types::{Millis, Name};
 use parking_lot::Mutex;
 
 /// The metered commits per second that a tenant may cause on each node, unless it has its own rate.
@@ -21,7 +21,7 @@ use parking_lot::Mutex;
 const DEFAULT_RATE: NonZeroU32 = NonZeroU32::new(500).expect("it is not zero");
 
 /// A commit counts once more for each such amount of memory that its record takes.
-pub(crate) const BYTES_PER_COMMIT: usize = 32 << 10;
+pub const BYTES_PER_COMMIT: usize = 32 << 10;
 
 /// The most that a tenant can owe, as the time in which its rate pays it off.
 const MAX_DEBT_NS: u64 = 60 * SECOND_NS;
@@ -33,6 +33,25 @@ const LIMITED_MS: u64 = 60_000;
 const PERIOD_MS: u64 = 10_000;
 
 const SECOND_NS: u64 = 1_000_000_000;
+
+/// The capacity limits of a node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct CapacityOptions {
+    /// The memory for all calls, in bytes. At the limit new calls get 503.
+    pub bytes: NonZeroUsize,
+    /// The maximum number of active calls placed by one user. Further calls get 503, except
+    /// emergency calls.
+    pub user_calls: NonZeroUsize,
+    /// The memory for one user's calls, in bytes. Enforced like `user_calls`.
+    pub user_bytes: NonZeroUsize,
+}
+
+impl Default for CapacityOptions {
+    fn default() -> Self {
+        let size = |bytes| NonZeroUsize::new(bytes).unwrap_or(NonZeroUsize::MIN);
+        Self { bytes: size(1 << 30), user_calls: size(100), user_bytes: size(8 << 20) }
+    }
+}
 
 /// The kinds of work, in the order in which a quota stops them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -231,7 +250,8 @@ impl TenantQuota {
 
     /// Like [`Self::wait`], but returns when to try again. `nonce` spreads the tries of many calls
     /// over a second.
-    pub(crate) fn retry_at(&self, now: Millis, kind: WorkKind, nonce: u64) -> Option<Millis> {
+    #[must_use]
+    pub fn retry_at(&self, now: Millis, kind: WorkKind, nonce: u64) -> Option<Millis> {
         self.wait(now, kind).map(|wait| (now + wait).plus_ms(nonce % 1_000))
     }
 
@@ -241,18 +261,20 @@ impl TenantQuota {
         self.0.lock().usage(now)
     }
 
-    pub(crate) fn note_limited(&self, now: Millis) {
+    /// Records that something of the tenant was rejected or delayed.
+    pub fn note_limited(&self, now: Millis) {
         self.0.lock().limited_until = now.plus_ms(LIMITED_MS);
     }
 
     /// Returns the number of the tenant's active calls, and its memory in bytes.
-    pub(crate) fn held(&self) -> [usize; 2] {
+    #[must_use]
+    pub fn held(&self) -> [usize; 2] {
         let state = self.0.lock();
         [state.calls, state.bytes]
     }
 
     /// Replaces one record's part of [`Self::held`].
-    pub(crate) fn replace_held(&self, before: [usize; 2], after: [usize; 2]) {
+    pub fn replace_held(&self, before: [usize; 2], after: [usize; 2]) {
         let mut state = self.0.lock();
         state.calls = (state.calls + after[0]).saturating_sub(before[0]);
         state.bytes = (state.bytes + after[1]).saturating_sub(before[1]);
