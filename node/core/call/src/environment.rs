@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use holdline_guard::{TenantQuota, TenantQuotas};
 use holdline_leg::{LargeRequests, TrunkHosts, WithoutTcp};
+use holdline_model::limit::EmergencyRate;
 use holdline_model::number::NumberTable;
 use holdline_model::{Flow, Format, Millis, Name, Target, Transport, UtcOffset};
 use holdline_routing::{
@@ -13,7 +14,7 @@ use holdline_routing::{
     StirKeys, Trunk, TrunkRole,
 };
 
-use crate::{CallCapacity, CallOptions, EmergencyRate};
+use crate::{CallCapacity, CallOptions};
 
 /// The most probes per second and trunk for legs that could not be moved. Each costs a commit, and they
 /// go on for as long as their calls.

@@ -20,7 +20,6 @@
 #![warn(clippy::wildcard_enum_match_arm, clippy::float_arithmetic, clippy::iter_over_hash_type)]
 
 mod admission;
-mod allowance;
 mod announcements;
 mod caller_id;
 mod capacity;
@@ -51,9 +50,8 @@ mod session_timer;
 mod stir;
 
 pub use admission::Originate;
-pub use allowance::{Allowance, Allowed, EmergencyRate, Throttled, Unlimited};
 pub use capacity::CallCapacity;
-pub use engine::{CallEngine, NewCall, RouteExplanation, TestedCall, claimed_users};
+pub use engine::{CallEngine, NewCall, RouteExplanation, TestedCall};
 pub use environment::MediaRelay;
 pub use event::{
     Authentication, DropReason, Event, Registration, RejectReason, RejectedCall, TransferOutcome,

@@ -210,3 +210,11 @@ impl Registrar {
         }
     }
 }
+
+/// Returns the URIs of the users that a request may be from: the one in its credentials, and then
+/// From, where a PBX has a number instead. Neither is verified.
+pub fn claimed_users(request: &Message) -> impl Iterator<Item = String> {
+    let credentials = Credentials::all_in(request).next();
+    let login = credentials.map(|login| format!("sip:{}@{}", login.user(), login.realm));
+    login.into_iter().chain([request.from().uri.to_owned()])
+}

@@ -45,7 +45,8 @@ mod response;
 mod state;
 
 pub use authenticate::{
-    ChallengeScope, CheckedRequest, CredentialVerdict, DigestCheck, Login, hash_request,
+    ChallengeScope, CheckedRequest, CredentialVerdict, DigestCheck, Login, claimed_users,
+    hash_request,
 };
 pub use directory::{Directory, LoginCounts, NoUsers, Unreadable};
 pub use keepalive::{KeepaliveOptions, Keepalives, NatKeepalive};

@@ -11,13 +11,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
-use holdline_call::{Allowance, Allowed, Throttled};
 use holdline_guard::{
     LeaseStatus, LeasedTokenCounts, LeasedTokens, SpendOutcome, TokenLeaserOptions,
 };
 use holdline_limit::{LimitPlan, LimitTable};
 use holdline_model::Name;
-use holdline_model::limit::{ApiRate, LimitRequest, Tokens};
+use holdline_model::limit::{Allowance, Allowed, ApiRate, LimitRequest, Throttled, Tokens};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 

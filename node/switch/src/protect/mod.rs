@@ -278,7 +278,7 @@ impl Protection {
     pub(crate) fn registered_tenant(&self, request: &Message, source: IpAddr) -> Option<Name> {
         let registered = self.registered.get()?;
         let now = self.clock.now();
-        holdline_call::claimed_users(request)
+        holdline_registrar::claimed_users(request)
             .find_map(|user| registered.tenant_of(now, &user, source))
     }
 
@@ -360,7 +360,7 @@ const THROTTLE_LOG_RATE: MeterRate = MeterRate::per_minute(6, 3);
 const BAN_EVENT_QUEUE: usize = 1024;
 
 /// The call engine uses this when it routes a call.
-impl holdline_call::EmergencyRate for Protection {
+impl holdline_model::limit::EmergencyRate for Protection {
     fn passes_limits(&self, tenant: &Name, source: IpAddr) -> bool {
         self.may_bypass(Bypass::Limits, tenant, source)
     }

@@ -326,7 +326,7 @@ fn the_gate_limits_new_calls_and_emergency_calls_have_their_own_ceilings() {
 
 #[test]
 fn one_tenant_cannot_use_up_the_emergency_rate_of_another() {
-    use holdline_call::EmergencyRate as _;
+    use holdline_model::limit::EmergencyRate as _;
     let (protection, _events) = protection();
     let passed = |tenant: &str, sources: u8| {
         let calls = (0..100).map(|call: u8| IpAddr::from([192, 0, 2, call % sources]));

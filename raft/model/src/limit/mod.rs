@@ -4,6 +4,7 @@
 //! admission. Amounts are integers in billionths of a token, and rates are in billionths per
 //! millisecond, so no floating-point error can accumulate.
 
+mod allowance;
 mod config;
 mod customer;
 mod error;
@@ -12,6 +13,7 @@ mod rate;
 mod request;
 mod verdict;
 
+pub use allowance::{Allowance, Allowed, EmergencyRate, Throttled, Unlimited};
 pub use config::{
     Borrow, ClassConfig, ConcurrentConfig, Dimension, LimitAction, LimitConfig, Match, PerKeyConfig,
 };

@@ -12,7 +12,7 @@ use holdline_leg::reply::ErrorResponse;
 use holdline_model::{Aor, EndReason, Epoch, Millis, SlotId, UserRecord};
 use holdline_registrar::{
     ChallengeScope, CheckedRequest, CredentialVerdict, DigestCheck, Login, Registrar, USERS,
-    hash_request,
+    claimed_users, hash_request,
 };
 use holdline_routing::{PeerSecret, Routing, Trunk};
 use holdline_sip::digest::{Algorithms, Credentials, NonceUse};
@@ -330,14 +330,6 @@ pub(super) fn claimed_trunk<'a>(
     request: &ReceivedRequest,
 ) -> Option<&'a Trunk> {
     named_in(env, request).map(|(_, trunk, _)| trunk).or_else(|| source_of(env, request))
-}
-
-/// Returns the URIs of the users that a request may be from: the one in its credentials, and then
-/// From, where a PBX has a number instead. Neither is verified.
-pub fn claimed_users(request: &Message) -> impl Iterator<Item = String> {
-    let credentials = Credentials::all_in(request).next();
-    let login = credentials.map(|login| format!("sip:{}@{}", login.user(), login.realm));
-    login.into_iter().chain([request.from().uri.to_owned()])
 }
 
 /// Returns the sender of a request that is from a trunk's source, or has a nonce that was issued to

@@ -43,6 +43,7 @@ use holdline_guard::{Meter, MeterRate, TenantQuotas};
 use holdline_leg::reply::{self, ErrorResponse, label, status_of};
 use holdline_leg::{LegOutput as _, RequestKind};
 use holdline_model::hash::mix;
+use holdline_model::limit::{Allowance, EmergencyRate};
 use holdline_model::{
     Admit, CallId, CallIdentifier, CallRecord, Epoch, Flow, IdentifierKind, LegId, Millis, Name,
     Rejection, Reply, SlotId, Step, UtcOffset, Verification, WaitQueue, WaitReport,
@@ -61,10 +62,9 @@ use crate::controller::{
 };
 use crate::environment::Environment;
 use crate::{
-    Allowance, CallCapacity, CallOptions, DropReason, EmergencyRate, Event, GainedCall, Input,
-    Output, Query, RejectReason, Undecided, link, loopback,
+    CallCapacity, CallOptions, DropReason, Event, GainedCall, Input, Output, Query, RejectReason,
+    Undecided, link, loopback,
 };
-pub use identify::claimed_users;
 pub use load_shedding::NewCall;
 use outages::Outages;
 use placing::PlacedKeys;

@@ -11,14 +11,14 @@
 use std::sync::Arc;
 
 use holdline_leg::reply::ErrorResponse;
-use holdline_model::limit::{LimitRequest, Operation};
+use holdline_model::limit::{Allowance, Allowed, LimitRequest, Operation, Throttled, Unlimited};
 use holdline_model::{Millis, SlotId, WaitQueue, WaitReport};
 use holdline_routing::Routing;
 use holdline_sip::message::ReceivedRequest;
 
 use super::CallEngine;
 use crate::controller::Outbox;
-use crate::{Allowance, Allowed, Event, RejectReason, Throttled, Unlimited};
+use crate::{Event, RejectReason};
 
 /// Spends leased tokens, and holds the requests that wait for a lease.
 #[derive(Debug)]

@@ -4,13 +4,13 @@ use std::assert_matches;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use holdline_model::limit::{LimitRequest, Operation};
+use holdline_call::{Event, Registration, RejectReason};
+use holdline_model::limit::{Allowance, Allowed, LimitRequest, Operation, Throttled};
 use parking_lot::Mutex;
 
 use super::driver;
 use super::registrar_world::{Decide, Device, World};
 use super::was_rejected;
-use holdline_call::{Allowance, Allowed, Event, Registration, RejectReason, Throttled};
 
 /// A fake limiter that returns scripted verdicts, then allows everything. It records each request.
 #[derive(Debug, Default)]

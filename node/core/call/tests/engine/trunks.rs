@@ -2,16 +2,17 @@
 
 use std::sync::Arc;
 
+use holdline_call::{Event, Input, RejectReason};
+use holdline_model::limit::EmergencyRate;
 use holdline_model::{Millis, Name};
-
-use super::driver::*;
-use super::was_rejected;
-use holdline_call::{EmergencyRate, Event, Input, RejectReason};
 use holdline_routing::{
     CallOutcome, GroupMember, InviteOutcome, Policy, Reachability, TrunkHealth, TrunkState,
     TrunksView,
 };
 use holdline_routing::{Route, Routing, TrunkGroup, WhenDown};
+
+use super::driver::*;
+use super::was_rejected;
 
 fn view(states: [(&str, TrunkState); 2]) -> Input {
     let health = |state| TrunkHealth {

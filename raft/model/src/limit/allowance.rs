@@ -6,8 +6,8 @@
 use std::fmt;
 use std::net::IpAddr;
 
-use holdline_model::Name;
-use holdline_model::limit::LimitRequest;
+use super::LimitRequest;
+use crate::Name;
 
 /// The rate-limit tokens that this node has leased.
 pub trait Allowance: fmt::Debug + Send + Sync {
