@@ -20,7 +20,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use holdline_call::{Input, Keepalives, RejectedCall};
+use holdline_call::{Input, Keepalives, rejected_invite};
 use holdline_cluster::forward::{Direction, ForwardedDatagram, Forwarder, MAX_HOPS};
 use holdline_cluster::ownership::SlotTable;
 use holdline_leg::reply::{self, reply_flow};
@@ -464,7 +464,7 @@ impl Dispatcher {
         if *message.method() == Method::Invite
             && let Some(trunk) = self.config.borrow().routing.source_of(&sender, &NoNames, uri)
         {
-            let call = RejectedCall::of_invite(&message, &trunk.tenant, &trunk.name, reason, 503);
+            let call = rejected_invite(&message, &trunk.tenant, &trunk.name, reason, 503);
             self.rejected.count(&call);
         }
         let request = ReceivedRequest { flow, message };

@@ -11,6 +11,25 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Incarnation, Keyed, Keyspace, Millis, Name, NodeId, Resolution};
 
+/// A rejected call, for the statistics.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RejectedCall {
+    pub tenant: Name,
+    /// The inbound trunk, or [`crate::USERS`].
+    pub trunk: Name,
+    /// The called number.
+    pub called: String,
+    /// The name or prefix of the route, if the call got that far.
+    pub route: Option<Name>,
+    /// The label of the engine's reason, `wrong_password` or `no_quorum`.
+    pub reason: &'static str,
+    pub status: u16,
+    /// Whether the call was admitted without targets, so that it also gets a CDR.
+    pub has_cdr: bool,
+    /// A hash that all retransmissions of the INVITE share.
+    pub attempt: u64,
+}
+
 /// What a group of rejected calls has in common.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct RejectedGroup {

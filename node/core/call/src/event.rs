@@ -6,6 +6,7 @@ use std::fmt;
 use bytes::Bytes;
 use holdline_model::hash::{fnv1a, fnv1a_extend};
 use holdline_model::limit::{LimitReason, Operation};
+use holdline_model::rejected::RejectedCall;
 use holdline_model::{
     Aor, CallId, CallRecord, Cause, CdrId, Disposition, EndReason, Flow, HangupBy, Name,
     Relocation, StirResult, TransferKind,
@@ -170,62 +171,45 @@ pub enum Event {
     Trunk(CallOutcome),
 }
 
-/// A rejected call, for the statistics.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct RejectedCall {
-    pub tenant: Name,
-    /// The inbound trunk, or [`crate::USERS`].
-    pub trunk: Name,
-    /// The called number.
-    pub called: String,
-    /// The name or prefix of the route, if the call got that far.
-    pub route: Option<Name>,
-    /// The label of a [`RejectReason`], `wrong_password` or `no_quorum`.
-    pub reason: &'static str,
-    pub status: u16,
-    /// Whether the call was admitted without targets, so that it also gets a CDR.
-    pub has_cdr: bool,
-    /// A hash that all retransmissions of the INVITE share.
-    pub attempt: u64,
+/// Describes an INVITE that is rejected before it has a record.
+#[must_use]
+pub fn rejected_invite(
+    invite: &Message,
+    tenant: &Name,
+    trunk: &Name,
+    reason: &'static str,
+    status: u16,
+) -> RejectedCall {
+    // A caller that is challenged again repeats its wrong password with the next CSeq.
+    let cseq = if status == 407 { 0 } else { invite.cseq().number };
+    RejectedCall {
+        tenant: tenant.clone(),
+        trunk: trunk.clone(),
+        called: Routing::number(invite.request_uri().unwrap_or_default()),
+        route: None,
+        reason,
+        status,
+        has_cdr: false,
+        attempt: attempt(invite.call_id(), invite.from().tag.unwrap_or_default(), cseq),
+    }
 }
 
-impl RejectedCall {
-    /// Describes an INVITE that is rejected before it has a record.
-    #[must_use]
-    pub fn of_invite(
-        invite: &Message,
-        tenant: &Name,
-        trunk: &Name,
-        reason: &'static str,
-        status: u16,
-    ) -> Self {
-        // A caller that is challenged again repeats its wrong password with the next CSeq.
-        let cseq = if status == 407 { 0 } else { invite.cseq().number };
-        Self {
-            tenant: tenant.clone(),
-            trunk: trunk.clone(),
-            called: Routing::number(invite.request_uri().unwrap_or_default()),
-            route: None,
-            reason,
-            status,
-            has_cdr: false,
-            attempt: attempt(invite.call_id(), invite.from().tag.unwrap_or_default(), cseq),
-        }
-    }
-
-    /// Describes a call that is rejected after it was routed.
-    pub(crate) fn of_record(record: &CallRecord, reason: RejectReason, status: u16) -> Self {
-        let admission = &record.admission;
-        Self {
-            tenant: record.tenant().clone(),
-            trunk: admission.trunk.clone(),
-            called: admission.demand.called.clone(),
-            route: record.terms().and_then(|terms| terms.decision.route.clone()),
-            reason: reason.as_str(),
-            status,
-            has_cdr: false,
-            attempt: attempt(&admission.call_id, &admission.from_tag, admission.cseq),
-        }
+/// Describes a call that is rejected after it was routed.
+pub(crate) fn rejected_record(
+    record: &CallRecord,
+    reason: RejectReason,
+    status: u16,
+) -> RejectedCall {
+    let admission = &record.admission;
+    RejectedCall {
+        tenant: record.tenant().clone(),
+        trunk: admission.trunk.clone(),
+        called: admission.demand.called.clone(),
+        route: record.terms().and_then(|terms| terms.decision.route.clone()),
+        reason: reason.as_str(),
+        status,
+        has_cdr: false,
+        attempt: attempt(&admission.call_id, &admission.from_tag, admission.cseq),
     }
 }
 

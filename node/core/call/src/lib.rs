@@ -54,8 +54,8 @@ pub use capacity::CallCapacity;
 pub use engine::{CallEngine, NewCall, RouteExplanation, TestedCall};
 pub use environment::MediaRelay;
 pub use event::{
-    Authentication, DropReason, Event, Registration, RejectReason, RejectedCall, TransferOutcome,
-    Unconfirmed,
+    Authentication, DropReason, Event, Registration, RejectReason, TransferOutcome, Unconfirmed,
+    rejected_invite,
 };
 pub use gained::GainedCall;
 pub use gaps::Gap;

@@ -7,11 +7,12 @@ use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdline_call::RejectedCall;
 use holdline_guard::{Meter, MeterRate};
 use holdline_model::access::SELFTEST_TENANT;
 use holdline_model::limits::TOMBSTONE_MS;
-use holdline_model::rejected::{CountRejected, RejectedCounts, RejectedGroup, RejectedSource};
+use holdline_model::rejected::{
+    CountRejected, RejectedCall, RejectedCounts, RejectedGroup, RejectedSource,
+};
 use holdline_model::{Command, Millis, Name, NodeUp, Resolution};
 use holdline_raft::RaftHandle;
 use holdline_routing::TrunkRole;

@@ -16,6 +16,7 @@ use holdline_leg::header_policy::relayed_status;
 use holdline_leg::reply::{q850_of, reason_of, status_of};
 use holdline_leg::{CancelReason, RequestKind, digest};
 use holdline_model::media::CallMedia;
+use holdline_model::rejected::RejectedCall;
 use holdline_model::{
     Accepted, AnswerId, Attempt, BranchFailed, BranchFailure, CallChange, CallRecord, Cancel,
     CancelCause, Cause, Dial, Disposition, Early, EndReason, Fail, Fallback, HangupBy, LegId,
@@ -31,9 +32,10 @@ use super::fallback;
 use super::scope::{CallEvent, Scope, Unreached, callee_dialog, is_bridging};
 use super::trunk_outcome::{self, TrunkReport};
 use super::waker::Waker;
+use crate::event::rejected_record;
 use crate::media::reason_phrase;
 use crate::negotiate;
-use crate::{DropReason, Event, RejectReason, RejectedCall, TransferOutcome, session_timer};
+use crate::{DropReason, Event, RejectReason, TransferOutcome, session_timer};
 
 const REQUEST_TIMEOUT: u16 = 408;
 const TEMPORARILY_UNAVAILABLE: u16 = 480;
@@ -1291,7 +1293,7 @@ pub(crate) fn is_superseded(record: &CallRecord) -> bool {
 pub(super) fn reject(cx: &mut Scope<'_>) {
     let record = cx.record;
     let (cause, reason) = rejection_of(record);
-    let call = RejectedCall::of_record(record, reason, cause.status);
+    let call = rejected_record(record, reason, cause.status);
     cx.out.event(Event::CallRejected(Box::new(RejectedCall { has_cdr: true, ..call })));
     let flow = record.admission.flow;
     cx.out.event(Event::RequestRejected { reason, method: "INVITE", flow });

@@ -77,6 +77,7 @@ mod trunk_outcome;
 mod vacancy;
 mod waker;
 
+use caller_wait::CallerWait;
 use holdline_leg::reply::ErrorResponse;
 use holdline_leg::{Leg, LegView, RequestKind, Served};
 use holdline_model::limit::{LimitReason, LimitRejection};
@@ -89,10 +90,9 @@ use holdline_model::{
 use holdline_sip::message::{Message, Method, ParseError, ReceivedRequest};
 
 use crate::capacity::CapacityGuard;
+use crate::event::rejected_record;
 use crate::rejection::Rejection as Rejected;
-use crate::{DropReason, Event, Output, Query, RejectReason, RejectedCall, Undecided};
-
-use caller_wait::CallerWait;
+use crate::{DropReason, Event, Output, Query, RejectReason, Undecided};
 pub(crate) use dialer::{Redirected, is_redirection, is_superseded, rejection_of};
 use handlers::{Commit, Handlers};
 pub(crate) use idle::{IdleCall, SettledCall, has_nothing_to_resend};
@@ -547,8 +547,7 @@ impl Call {
     /// Rejects the INVITE of a call that has no committed record and no CDR.
     fn not_admitted(&mut self, ctx: &mut Ctx<'_>, rejection: Rejected, cause: Cause) -> CallFate {
         if rejection.reason.fails_the_call() {
-            let call =
-                RejectedCall::of_record(&self.record, rejection.reason, rejection.error.status());
+            let call = rejected_record(&self.record, rejection.reason, rejection.error.status());
             ctx.out.event(Event::CallRejected(Box::new(call)));
         }
         let Some(invite) = self.invite() else {

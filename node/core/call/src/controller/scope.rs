@@ -29,12 +29,13 @@ use serde::{Deserialize, Serialize};
 use super::caller_wait::CallerWait;
 use super::metering::{self, CallMeter};
 use crate::environment::Environment;
+use crate::event::rejected_invite;
 use crate::media::{self, Planner};
 use crate::negotiate::Negotiations;
 use crate::rejected_requests::RejectedRequests;
 use crate::rejection::Rejection;
 use crate::stir::passport;
-use crate::{DropReason, Event, Output, Query, RejectReason, RejectedCall};
+use crate::{DropReason, Event, Output, Query, RejectReason};
 
 /// The rate at which each end may change a call: 2 per second with a burst of 30.
 const CHANGES: MeterRate = MeterRate::new(2, 30);
@@ -300,7 +301,7 @@ impl Outbox {
         status: u16,
     ) {
         if *request.method() == Method::Invite {
-            let call = RejectedCall::of_invite(request, tenant, trunk, reason, status);
+            let call = rejected_invite(request, tenant, trunk, reason, status);
             self.event(Event::CallRejected(Box::new(call)));
         }
     }
