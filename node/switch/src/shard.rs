@@ -23,7 +23,7 @@ use bytes::Bytes;
 use futures::StreamExt as _;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
-use holdline_call::{Authentication, CallEngine, Event, Input, Originate, Output, Undecided};
+use holdline_call::{Authentication, CallEngine, Event, Input, Output, Undecided};
 use holdline_guard::ShardDelay;
 use holdline_model::program::{CallError, Fetch, NewCall};
 use holdline_model::{
@@ -31,7 +31,7 @@ use holdline_model::{
     Rejection, Reply, SlotId, Step, Transport, mutant,
 };
 use holdline_raft::{DecidedProposal, Lease, RaftHandle, ReplyTo};
-use holdline_routing::{Listeners, TrunksView};
+use holdline_routing::{Listeners, Originate, TrunksView};
 use holdline_sip::message::{Message, Method};
 use holdline_transport::Datagram;
 use tokio::sync::{mpsc, watch};

@@ -49,9 +49,8 @@ mod rs_metadata;
 mod session_timer;
 mod stir;
 
-pub use admission::Originate;
 pub use capacity::CallCapacity;
-pub use engine::{CallEngine, NewCall, RouteExplanation, TestedCall};
+pub use engine::{CallEngine, NewCall};
 pub use environment::MediaRelay;
 pub use event::{
     Authentication, DropReason, Event, Registration, RejectReason, TransferOutcome, Unconfirmed,

@@ -19,6 +19,7 @@ mod rules;
 mod sender;
 mod sips;
 mod stir;
+mod trial;
 mod trunks;
 
 pub use address::TrunkAddress;
@@ -55,6 +56,7 @@ pub use rules::{RouteBy, RoutedNumbers, UserDestination};
 pub use sender::{Certificates, NoCertificates, Sender};
 pub use sips::{is_sips, secured};
 pub use stir::{Signed, StirKeys, TrunkStir, VerifyPolicy, VerifyTimes};
+pub use trial::{Originate, RouteExplanation, TestedCall};
 pub use trunks::{
     BreakerOptions, CallOutcome, ClusterReports, InvalidReport, InviteOutcome, ProbeId,
     ProbeOptions, Reachability, Tracking, TrunkEvent, TrunkHealth, TrunkInput, TrunkOptions,

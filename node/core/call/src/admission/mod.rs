@@ -58,7 +58,6 @@ use forwarding::Forwarding;
 pub(crate) use messages::{synthetic_invite, with_request_uri};
 use numbers::Callee;
 pub(crate) use numbers::{calling_user, holders};
-pub use originate::Originate;
 use parties::Parties;
 pub(crate) use programmed::PartyOrder;
 pub(crate) use transfer::{NamedDialogs, named_dialogs};

@@ -13,35 +13,16 @@ use holdline_model::program::{
 };
 use holdline_model::recording::RecordingSource;
 use holdline_model::{
-    Admit, CallId, CallTerms, EndReason, Flow, Millis, Name, NewRecording, PlannedRecording,
-    RecordedParty, Script, Side, SlotId, Target,
+    Admit, CallId, CallTerms, EndReason, Flow, Millis, NewRecording, PlannedRecording,
+    RecordedParty, Script, Side, Target,
 };
-use holdline_routing::{Routing, ScreenedCall};
+use holdline_routing::{Originate, Routing, ScreenedCall};
 use holdline_sip::message::Message;
 
 use super::messages::synthetic_invite;
 use super::programmed::{invalid_headers, not_routed};
 use super::{CallNumbers, Caller, Destinations, IdentifiedCall, NamedDialogs, Router};
 use crate::loopback;
-
-/// A test call. It is hung up as soon as it is answered.
-#[derive(Clone, Debug)]
-pub struct Originate {
-    /// The slot of the call, which the engine must own.
-    pub slot: SlotId,
-    /// A SIP address of this node.
-    pub local: SocketAddr,
-    /// The tenant whose routes and limits apply.
-    pub tenant: Name,
-    /// The user part of the caller ID, which the tenant need not own.
-    pub from: String,
-    /// The number to call, or `None` for the node's own test destination, which answers at once.
-    pub to: Option<String>,
-    /// How long the callee may ring.
-    pub answer_timeout: Duration,
-    /// The routing to use instead of the active configuration.
-    pub routing: Option<Arc<Routing>>,
-}
 
 /// What the two kinds of calls have in common.
 #[derive(Debug)]

@@ -70,7 +70,6 @@ use outages::Outages;
 use placing::PlacedKeys;
 use rate_limited::RateLimiter;
 use read_barrier::{AwaitingApply, ReadBarrier};
-pub use route_test::{RouteExplanation, TestedCall};
 use verification::AwaitingCertificates;
 
 /// The B2BUA and registrar for the slots that one shard of a node owns.

@@ -6,13 +6,13 @@ use holdline_model::hash::fnv1a;
 use holdline_model::program::{CallError, NewCall, RequestKey};
 use holdline_model::rejected::RejectedCall;
 use holdline_model::{CallId, Cause, EndReason, Millis, Name, SlotId};
-use holdline_routing::Routing;
+use holdline_routing::{Originate, Routing};
 
 use super::CallEngine;
 use super::call_table::CallTable;
 use crate::capacity::Originator;
 use crate::controller::over_quota;
-use crate::{Event, Originate, RejectReason, USERS};
+use crate::{Event, RejectReason, USERS};
 
 /// The keys of the API calls whose admission may be in flight. Once a call is admitted, apply
 /// recognizes its key.

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdline_call::{Event, Input, Originate, TestedCall};
+use holdline_call::{Event, Input};
 use holdline_model::limit::{Dimension, LimitConfig};
 use holdline_model::program::{
     Application, CallError, DialVerb, Dialect, Endpoint, FETCH_TIMEOUT, HttpMethod, Instructions,
@@ -14,8 +14,8 @@ use holdline_model::program::{
 };
 use holdline_model::{CallId, Disposition, Flow, LegId, Pricing, Side, TransferKind};
 use holdline_routing::{
-    ApplicationRoute, Barring, HeaderAction, Route, Routing, Rules, SellTerms, Trunk, TrunksView,
-    UnpricedPolicy,
+    ApplicationRoute, Barring, HeaderAction, Originate, Route, Routing, Rules, SellTerms,
+    TestedCall, Trunk, TrunksView, UnpricedPolicy,
 };
 use holdline_sip::message::{Message, Method};
 
@@ -485,7 +485,7 @@ fn a_route_test_names_the_application() {
     let to = format!("tel:{IVR}");
     let call = TestedCall { from, to, trunk: Some("carrier".into()), ..TestedCall::default() };
     let found =
-        call.explain(engine, now, Flow::udp(addr(OURS), addr(CARRIER)), &TrunksView::default());
+        engine.explain(&call, now, Flow::udp(addr(OURS), addr(CARRIER)), &TrunksView::default());
     assert_eq!(found.rejection, None);
     let step = "the call is handed to application \"ivr\" of tenant acme".to_owned();
     assert!(found.steps.contains(&step), "{:?}", found.steps);

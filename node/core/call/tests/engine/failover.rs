@@ -1,11 +1,11 @@
 use std::sync::Arc;
 
+use holdline_call::{CallEngine, CallOptions, Event, Input};
 use holdline_model::{Disposition, EndReason, Flow, HangupBy};
-use holdline_routing::{InviteOutcome, Routing, TrunkPolicy, TrunksView};
+use holdline_routing::{InviteOutcome, Routing, TestedCall, TrunkPolicy, TrunksView};
 use holdline_sip::message::{Message, quoted_branch};
 
 use super::driver::*;
-use holdline_call::{CallEngine, CallOptions, Event, Input, TestedCall};
 
 /// Starts a call to +49, which has two targets.
 fn inviting(world: &mut World) -> Message {
@@ -292,7 +292,7 @@ fn a_route_test_shows_the_statuses_of_a_trunk() {
     };
     let engine = CallEngine::new(CallOptions::default(), routing, [7; 32]);
     let flow = Flow::udp(switch(), caller());
-    let steps = call.explain(engine, START, flow, &TrunksView::default()).steps;
+    let steps = engine.explain(&call, START, flow, &TrunksView::default()).steps;
     for step in [
         "trunk \"carrier-a\" fails over on 404, 503, timeouts",
         "trunk \"carrier-a\": its 404 reaches the caller as 503",

@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use holdline_call::{Input, TestedCall};
+use holdline_call::Input;
 use holdline_kit::driver::*;
 use holdline_kit::money::cents;
 use holdline_model::limit::{Dimension, LimitConfig};
 use holdline_model::{Cdr, EndReason, Flow, Money, Pricing, TransferKind};
 use holdline_routing::{
-    Barring, Conditions, InboundDecks, Reachability, Routing, SellTerms, Trunk, TrunkHealth,
-    TrunkState, TrunksView, UnpricedPolicy,
+    Barring, Conditions, InboundDecks, Reachability, Routing, SellTerms, TestedCall, Trunk,
+    TrunkHealth, TrunkState, TrunksView, UnpricedPolicy,
 };
 
 use super::limits::concurrent_limit;
@@ -385,7 +385,7 @@ fn a_route_test_lists_the_targets_and_the_forward() {
     let from = "sip:+33155500@c".to_owned();
     let to = format!("tel:{NUMBER}");
     let call = TestedCall { from, to, trunk: Some("carrier-in".into()), ..TestedCall::default() };
-    let found = call.explain(engine, now, Flow::udp(switch(), caller()), &TrunksView::default());
+    let found = engine.explain(&call, now, Flow::udp(switch(), caller()), &TrunksView::default());
     let trunks: Vec<_> = found.targets.iter().map(|(target, _)| target.trunk.as_str()).collect();
     assert_eq!(trunks, ["main", "backup"]);
     let steps = found.steps.join("\n");

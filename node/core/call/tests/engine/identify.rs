@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use holdline_call::{Authentication, Event, TestedCall};
-use holdline_routing::{PeerSecret, Route, Routing, Trunk};
+use holdline_call::{Authentication, Event};
+use holdline_routing::{PeerSecret, Route, Routing, TestedCall, Trunk};
 use holdline_sip::digest::{Algorithm, Algorithms, Challenge, ClientCredentials, ha1};
 use holdline_sip::message::Message;
 

@@ -2,9 +2,11 @@
 
 use std::sync::Arc;
 
-use holdline_call::{TestedCall, USERS};
+use holdline_call::USERS;
 use holdline_model::Flow;
-use holdline_routing::{Barring, Conditions, RedirectPolicy, Route, Routing, Rules, TrunksView};
+use holdline_routing::{
+    Barring, Conditions, RedirectPolicy, Route, Routing, Rules, TestedCall, TrunksView,
+};
 use holdline_sip::message::{Message, Method};
 
 use super::driver::{self, values};
@@ -317,7 +319,7 @@ fn a_route_test_explains_the_number_table() {
     let to = "tel:+4930400".to_owned();
     let call = TestedCall { from, to, trunk: Some("carrier".into()), ..TestedCall::default() };
     let found =
-        call.explain(engine, now, Flow::udp(addr(OURS), addr(CARRIER)), &TrunksView::default());
+        engine.explain(&call, now, Flow::udp(addr(OURS), addr(CARRIER)), &TrunksView::default());
     let steps = found.steps.join("\n");
     assert!(steps.contains("+4930400 is forwarded to +4930150"), "{steps}");
     assert!(steps.contains("+4930150 of tenant acme routes to pbx:alice@example.com"), "{steps}");

@@ -3,11 +3,11 @@
 
 use std::sync::Arc;
 
-use holdline_call::{TestedCall, USERS};
+use holdline_call::USERS;
 use holdline_model::CallRecord;
 use holdline_model::number::NumberTable;
 use holdline_routing::{
-    Barring, Conditions, RedirectPolicy, Route, Routing, Rules, TrunkPolicy, Trust,
+    Barring, Conditions, RedirectPolicy, Route, Routing, Rules, TestedCall, TrunkPolicy, Trust,
 };
 use holdline_sip::message::{Address, Message, Method};
 

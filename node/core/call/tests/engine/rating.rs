@@ -6,14 +6,14 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdline_call::{Event, Input, RejectReason, TestedCall};
+use holdline_call::{Event, Input, RejectReason};
 use holdline_kit::driver::{self, *};
 use holdline_model::{
     CdrCommand, CdrId, Command, Disposition, EndReason, Flow, Millis, Money, Pricing, PurgeCdrs,
     State as _, TransferReason, Transport,
 };
 use holdline_routing::{
-    RateDeck, RedirectPolicy, Route, Routing, SellTerms, TrunksView, UnpricedPolicy,
+    RateDeck, RedirectPolicy, Route, Routing, SellTerms, TestedCall, TrunksView, UnpricedPolicy,
 };
 use rand::{RngExt as _, SeedableRng as _};
 use rand_xoshiro::SplitMix64;
@@ -659,7 +659,7 @@ fn a_route_test_shows_the_sell_price() {
     let call = TestedCall { from, to, trunk: Some("pbx".into()), ..TestedCall::default() };
     let engine = Setup::default().world().engine;
     let flow = Flow::udp(switch(), caller());
-    let steps = call.explain(engine, START, flow, &TrunksView::default()).steps;
+    let steps = engine.explain(&call, START, flow, &TrunksView::default()).steps;
     let expected =
         "sell price: deck \"retail\" has +1 at 0.1200 per minute, billed 60/60 plus 0.0100";
     assert!(steps.iter().any(|step| step.starts_with(expected)), "{steps:#?}");

@@ -3,10 +3,10 @@
 
 use std::sync::Arc;
 
-use holdline_call::{RouteExplanation, TestedCall};
 use holdline_model::{EndReason, Flow};
 use holdline_routing::{
-    Conditions, RedirectPolicy, Route, Routing, Rules, Trunk, TrunksView, Trust,
+    Conditions, RedirectPolicy, Route, RouteExplanation, Routing, Rules, TestedCall, Trunk,
+    TrunksView, Trust,
 };
 use holdline_sip::message::Message;
 
@@ -177,7 +177,7 @@ fn a_route_test_names_what_allows_a_caller_id() {
 pub(super) fn explained(mut world: World, call: &TestedCall) -> RouteExplanation {
     let now = world.now;
     let flow = Flow::udp(addr(OURS), addr(OFFICE));
-    call.explain(world.take_over(), now, flow, &TrunksView::default())
+    world.take_over().explain(&call, now, flow, &TrunksView::default())
 }
 
 #[test]

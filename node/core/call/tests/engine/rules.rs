@@ -4,17 +4,17 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use holdline_call::{CallEngine, CallOptions};
 use holdline_model::{Flow, HangupBy};
 use holdline_routing::{
     Barring, Conditions, Country, GroupMember, HeaderAction, Hosts, NumberEdit, NumberFormat,
     NumberRule, NumberSet, Policy, Reachability, RedirectPolicy, Replacement, Route, Routing,
-    Rules, Trunk, TrunkGroup, TrunkHealth, TrunkState, TrunkTrials, TrunksView,
+    Rules, TestedCall, Trunk, TrunkGroup, TrunkHealth, TrunkState, TrunkTrials, TrunksView,
 };
 use holdline_sip::message::Message;
 
 use super::driver::*;
 use super::redirects::moved;
-use holdline_call::{CallEngine, CallOptions, TestedCall};
 
 fn written(format: NumberFormat) -> Vec<NumberRule> {
     vec![NumberRule { prefix: String::new(), edit: NumberEdit::Format(format, Country::new(49)) }]
@@ -369,7 +369,7 @@ fn a_route_test_explains_the_call_without_using_a_trial_call() {
     };
     let view =
         TrunksView { trunks: [("carrier-a".into(), health)].into(), ..TrunksView::default() };
-    let found = tested("069123").explain(tester(), START, Flow::udp(switch(), caller()), &view);
+    let found = tester().explain(&tested("069123"), START, Flow::udp(switch(), caller()), &view);
     let steps = [
         "call from trunk \"pbx\", tenant acme, at PoP fra",
         "inbound rules: caller 030555 → +4930555",
@@ -398,7 +398,7 @@ fn a_route_test_explains_the_call_without_using_a_trial_call() {
 fn the_service_urn_of_an_emergency_call_stays_in_to() {
     let call = TestedCall { to: "urn:service:sos".into(), ..tested("") };
     let found =
-        call.explain(tester(), START, Flow::udp(switch(), caller()), &TrunksView::default());
+        tester().explain(&call, START, Flow::udp(switch(), caller()), &TrunksView::default());
     assert!(found.targets[0].1.iter().any(|field| field == "To: <urn:service:sos>"));
 }
 

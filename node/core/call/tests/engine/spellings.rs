@@ -1,9 +1,9 @@
 //! Every spelling of a barred number, at every entrance through which a customer can dial.
 
-use holdline_call::{Input, Output, TestedCall};
+use holdline_call::{Input, Output};
 use holdline_kit::driver::{self, SDP, Sent, caller, invite_to, request_from_caller, response};
 use holdline_model::{Command, DialedNumber, Flow};
-use holdline_routing::{Barring, ReferPolicy, Routing, TrunksView};
+use holdline_routing::{Barring, ReferPolicy, Routing, TestedCall, TrunksView};
 
 use super::api_calls::{dial, new_call, place, routing_with, world_of};
 use super::registrar_world::{CARRIER, Device, OURS, PASSWORD, PHONE, World, addr, aor};
@@ -117,7 +117,7 @@ fn by_route_test(world: &mut World, uri: &str) -> Vec<String> {
     let from = "sip:+4930200@192.0.2.10".to_owned();
     let trunk = Some("office".into());
     let call = TestedCall { from, to: uri.to_owned(), trunk, ..TestedCall::default() };
-    let found = call.explain(engine, now, Flow::udp(addr(OURS), caller()), &TrunksView::default());
+    let found = engine.explain(&call, now, Flow::udp(addr(OURS), caller()), &TrunksView::default());
     found.targets.into_iter().map(|(target, _)| target.uri).collect()
 }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use holdline_api::kind::{BadRequest, NotFound};
 use holdline_api::{Problem, RouteApi, RouteTargetView, RouteTestBody, RouteTestView, time};
-use holdline_call::{CallEngine, RejectReason, RouteExplanation, TestedCall};
+use holdline_call::{CallEngine, RejectReason};
 use holdline_control::Control;
 use holdline_leg::CallOptions;
 use holdline_limit::Accounts;
@@ -14,7 +14,7 @@ use holdline_model::{
     CallId, CallRecord, Cause, Cdr, CdrId, Cidr, ClockReading, EndReason, Flow, Name, USERS,
 };
 use holdline_replica::{Replica, ReplicaError};
-use holdline_routing::TrunksView;
+use holdline_routing::{RouteExplanation, TestedCall, TrunksView};
 use holdline_sip::digest::NonceKey;
 use holdline_sip::message::Uri;
 use holdline_storage::{CdrQuery, StateError, StateReader};
@@ -105,7 +105,7 @@ impl RouteTests {
         let ClockReading { now, offset } = self.replica.clock.read();
         let mut engine = self.engine(config);
         engine.set_utc_offset(offset);
-        call.explain(engine, now, self.flow(call, config), &trunks)
+        engine.explain(call, now, self.flow(call, config), &trunks)
     }
 
     /// Returns a flow on which the call could have arrived at this node.

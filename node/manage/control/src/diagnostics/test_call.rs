@@ -8,12 +8,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdline_api::{TestCallBody, TestCallView};
-use holdline_call::Originate;
 use holdline_model::access::SELFTEST_TENANT;
 use holdline_model::program::CallError;
 use holdline_model::{CallId, Cdr, EndReason, Transport, USERS};
 use holdline_replica::Replica;
-use holdline_routing::Routing;
+use holdline_routing::{Originate, Routing};
 use holdline_switch::active_config::ActiveConfig;
 use holdline_switch::shard::ToShard;
 use holdline_switch::{SharedTable, Switch, shard_of};
