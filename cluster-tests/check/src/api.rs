@@ -3,8 +3,8 @@
 
 use std::collections::BTreeSet;
 
-use holdline_kit::peer::UaRole;
 use holdline_model::Disposition;
+use holdline_peer::UaRole;
 
 use crate::history::{ACK, Bill, Call, Dialog, History};
 

@@ -1,10 +1,10 @@
 //! The rules for one call. Each rule first finds a harm without regard to faults, and then looks for
 //! an allowance, which the call's own messages must show that it needs.
 
-use holdline_kit::check::follows_from_lost_address;
-use holdline_kit::peer::{Anomaly, Kind, UaMethod, UaRole, Way};
 use holdline_model::limits::IN_SERVICE_MS;
 use holdline_model::{Disposition, EndReason, HangupBy, Relocation};
+use holdline_peer::check::follows_from_lost_address;
+use holdline_peer::{Anomaly, Kind, UaMethod, UaRole, Way};
 
 use crate::history::{ACK, ANSWER, BYE, Bill, CANCEL, Call, Dialog, INVITE, bye_of, released};
 use crate::incident::{Cause, Condition, DISCOVERY_MS, Event, IN_FLIGHT_MS, Incident, Incidents};

@@ -2,8 +2,8 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-use holdline_kit::peer::{Kind, UaRole, Way};
 use holdline_model::{Disposition, EndReason, HangupBy, Relocation};
+use holdline_peer::{Kind, UaRole, Way};
 
 use crate::history::{Bill, Dialog};
 use crate::incident::Event;

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use holdline_kit::peer::{Entry, Kind, UaMethod, UaRole, Way};
 use holdline_model::{Disposition, EndReason, HangupBy, Relocation, TransferKind};
+use holdline_peer::{Entry, Kind, UaMethod, UaRole, Way};
 
 use crate::incident::{Event, Incidents};
 

@@ -3,7 +3,7 @@
 
 use std::net::IpAddr;
 
-use holdline_kit::peer::LedgerEvent;
+use holdline_peer::LedgerEvent;
 
 /// A message that a party sent or received.
 pub type Event = LedgerEvent<u64>;

@@ -1,7 +1,7 @@
 //! Each test changes one detail of a good call, and expects exactly the harms that follow.
 
-use holdline_kit::peer::{Anomaly, Kind, UaMethod, UaRole};
 use holdline_model::{Disposition, EndReason, HangupBy, Relocation, TransferKind};
+use holdline_peer::{Anomaly, Kind, UaMethod, UaRole};
 
 use crate::api::{Progress, Request, problems};
 use crate::example::{address, bill, dialog};

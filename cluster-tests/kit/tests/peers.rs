@@ -8,7 +8,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use bytes::Bytes;
-use holdline_kit::peer::{
+use holdline_peer::{
     Anomaly, CalleeScript, CallerPlan, Endpoint, Kind, Last, Ledger, Order, Trigger, UaDatagram,
     UaMethod, Way, When,
 };

@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use holdline_check::{Dialog, INVITE};
 use holdline_cluster_tests::ua::{Draft, Endpoint, Kind, Ledger, Order, UaMessage, UaMethod};
-use holdline_kit::peer::Media;
+use holdline_peer::Media;
 use tokio::time::Instant;
 
 use crate::net::Interface;

@@ -1,11 +1,11 @@
-//! Runs the kit's SIP peers ([`holdline_kit::peer`]) on Tokio's clock and on real sockets. An
+//! Runs the SIP peers ([`holdline_peer`]) on Tokio's clock and on real sockets. An
 //! [`Agent`] handles thousands of calls on one UDP socket, or on one TCP or TLS connection per peer.
 
 mod agent;
 mod stream;
 mod tls;
 
-use holdline_kit::peer;
+use holdline_peer as peer;
 use tokio::time::Instant;
 
 pub use agent::{Agent, AgentError};

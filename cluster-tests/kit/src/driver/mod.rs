@@ -17,11 +17,11 @@ use holdline_model::{
     CallCommand, CallId, CallRecord, Cdr, Command, Epoch, Flow, Millis, NodeId, Rejection, Reply,
     ServiceHistory, SlotId, State as _, TransferReason, Transport,
 };
+use holdline_peer::check::Topology;
 use holdline_routing::Routing;
 use holdline_sip::digest::NonceKey;
 use holdline_sip::message::Message;
 
-use crate::check::Topology;
 use crate::consensus::{Consensus, IDENTIFIER_KEY};
 pub use fixture::*;
 

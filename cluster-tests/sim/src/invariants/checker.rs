@@ -6,8 +6,8 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use holdline_kit::check::{CommitFirst, at_first_address};
-use holdline_kit::peer::UaMessage;
+use holdline_peer::UaMessage;
+use holdline_peer::check::{CommitFirst, at_first_address};
 use holdline_raft::applied_index;
 use holdline_storage::{LogStore, StateReader};
 use parking_lot::Mutex;

@@ -16,9 +16,9 @@ use std::sync::atomic::Ordering;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use holdline_cluster::ownership::SlotTable;
-use holdline_kit::peer::{Media, audio_address, sdes};
 use holdline_model::media::{CallMedia, Endpoint, Security, Session};
 use holdline_model::{CallId, CallRecord, LegId, Phase, Side};
+use holdline_peer::{Media, audio_address, sdes};
 
 use crate::config;
 use crate::host::Host;

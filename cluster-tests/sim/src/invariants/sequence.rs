@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
-use holdline_kit::peer::{UaMessage, UaMethod, UaStartLine};
+use holdline_peer::{UaMessage, UaMethod, UaStartLine};
 
 /// The highest values sent so far.
 #[derive(Debug, Default)]

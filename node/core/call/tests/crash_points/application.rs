@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use holdline_call::Input;
-use holdline_kit::peer::UaRole;
 use holdline_model::Name;
 use holdline_model::audio::{RepeatedSound, Sound, StreamSettings, Tone, Tracks};
 use holdline_model::conference::JoinSettings;
@@ -13,6 +12,7 @@ use holdline_model::program::{
     HttpMethod, Instructions, NewCall, RecordVerb, RequestKey, Verb,
 };
 use holdline_model::recording::RecordingSettings;
+use holdline_peer::UaRole;
 use holdline_routing::ApplicationRoute;
 
 use super::node::ANSWER_TIMEOUT_MS;

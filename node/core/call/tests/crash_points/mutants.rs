@@ -1,7 +1,7 @@
 //! Mutation tests for the checkers. Each test injects a bug and asserts that the sweep reports the
 //! expected violation.
 
-use holdline_kit::peer::Flavor;
+use holdline_peer::Flavor;
 
 use super::point::{Fault, InFlight, Mutant, Point};
 use super::script::script;

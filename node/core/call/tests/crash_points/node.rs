@@ -9,9 +9,9 @@ use holdline_call::MediaRelay;
 use holdline_call::{CallEngine, CallOptions, Input, NoUsers, RegistrarOptions};
 use holdline_kit::consensus::Consensus;
 use holdline_kit::driver::{NONCE_KEY, trunk};
-use holdline_kit::peer::UaRole;
 use holdline_model::media::{MediaMode, MediaPolicy};
 use holdline_model::{CallId, IdentifierKey, Millis, NodeId, SessionTimer, SlotId};
+use holdline_peer::UaRole;
 use holdline_routing::{
     DialogKeepalive, GroupMember, Reachability, RedirectPolicy, ReferPolicy, Route, Routing, Trunk,
     TrunkCredentials, TrunkGroup, TrunkHealth, TrunkPolicy, TrunkRole, TrunkSecret, TrunkState,

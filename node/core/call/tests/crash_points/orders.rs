@@ -2,10 +2,10 @@
 
 use holdline_call::Input;
 use holdline_kit::consensus::Consensus;
-use holdline_kit::peer::UaMethod;
 use holdline_model::Side;
 use holdline_model::program::{Destination, Dialect, Order};
 use holdline_model::recording::RecordingOrder;
+use holdline_peer::UaMethod;
 
 use super::node::Stimulus;
 use super::script::Injection;

@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use holdline_kit::peer::{
+use holdline_model::NodeId;
+use holdline_peer::{
     Anomaly, Endpoint, Entry, Exchange, Flavor, Kind, Ledger, Media, Order, Path, UaMessage,
     UaMethod, UaRole, Way,
 };
-use holdline_model::NodeId;
 
 use super::node::address;
 use super::script::{Ignores, Script, is_dead};

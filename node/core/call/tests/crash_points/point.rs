@@ -1,7 +1,7 @@
 //! One point of the sweep, which holds all inputs of a run. A failing run prints the point's text
 //! form, which replays it exactly.
 
-use holdline_kit::peer::Flavor;
+use holdline_peer::Flavor;
 
 use super::script::{Script, script};
 

@@ -6,9 +6,9 @@
 
 use std::time::Duration;
 
-use holdline_kit::check::follows_from_lost_address;
-use holdline_kit::peer::{Anomaly, Entry, Kind, UaMethod, UaRole};
 use holdline_model::{Cdr, Disposition, EndReason};
+use holdline_peer::check::follows_from_lost_address;
+use holdline_peer::{Anomaly, Entry, Kind, UaMethod, UaRole};
 
 use super::party::Party;
 use super::script::{Ignores, Moves};

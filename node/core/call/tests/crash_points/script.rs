@@ -6,11 +6,9 @@ use std::time::Duration;
 
 use holdline_call::Input;
 use holdline_kit::consensus::Consensus;
-use holdline_kit::peer::{
-    CalleeScript, CallerPlan, InDialog, Last, PlannedRequest, UaMethod, When,
-};
 use holdline_model::program::{DialVerb, Verb};
 use holdline_model::{NodeId, Side};
+use holdline_peer::{CalleeScript, CallerPlan, InDialog, Last, PlannedRequest, UaMethod, When};
 
 use super::application::{
     answer, conference, dial, early_media, gather, in_turn, record, with_action,

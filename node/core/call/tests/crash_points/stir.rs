@@ -3,8 +3,8 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use holdline_kit::peer::UaRole;
 use holdline_model::{Cause, Millis, NodeId};
+use holdline_peer::UaRole;
 use holdline_routing::{NumberSet, Rules, Signed, StirKeys, TrunkPolicy, TrunkStir, VerifyTimes};
 
 use super::world::World;

@@ -1,6 +1,6 @@
 //! Enumerates and runs the crash points of each script.
 
-use holdline_kit::peer::Flavor;
+use holdline_peer::Flavor;
 use rand::SeedableRng as _;
 use rand_xoshiro::SplitMix64;
 

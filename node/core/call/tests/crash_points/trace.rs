@@ -3,8 +3,8 @@
 use std::net::SocketAddr;
 
 use bytes::Bytes;
-use holdline_kit::peer::UaMessage;
 use holdline_model::{CallCommand, NodeId, Reply};
+use holdline_peer::UaMessage;
 
 /// One entry of the trace.
 #[derive(Clone, Debug)]

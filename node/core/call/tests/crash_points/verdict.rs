@@ -3,9 +3,8 @@
 use std::net::SocketAddr;
 
 use holdline_kit::money::cents;
-use holdline_kit::peer::Media;
-use holdline_kit::peer::{Anomaly, Kind, UaMethod, UaRole};
 use holdline_model::{Disposition, EndReason, HangupBy, Money, limits};
+use holdline_peer::{Anomaly, Kind, Media, UaMethod, UaRole};
 
 use super::limit::Limit;
 use super::node::Counts;

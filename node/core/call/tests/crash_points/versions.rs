@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use holdline_kit::peer::UaRole;
+use holdline_peer::UaRole;
 use holdline_routing::{HeaderAction, Hosts, NumberEdit, NumberRule, Route, Routing, Rules};
 
 use super::world::World;

@@ -10,14 +10,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use holdline_call::{Addresses, Event as EngineEvent, Input, Output, Undecided};
-use holdline_kit::check::{CommitFirst, CommitViolation, Relay, RelayViolation, Topology};
 use holdline_kit::consensus::Consensus;
-use holdline_kit::peer::{Order, UaMessage, UaMethod, UaRole};
 use holdline_model::limits::LIMIT_TICK_MS;
 use holdline_model::{
     Aor, CallCommand, CallId, CallIdentifier, Cdr, Command, Flow, LimitTick, Millis, NodeId, Reply,
     SlotId, Step, TransferKind,
 };
+use holdline_peer::check::{CommitFirst, CommitViolation, Relay, RelayViolation, Topology};
+use holdline_peer::{Order, UaMessage, UaMethod, UaRole};
 use holdline_sip::message::Message;
 
 use super::application;

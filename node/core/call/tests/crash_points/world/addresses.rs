@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdline_call::{Addresses, Input};
-use holdline_kit::check::at_first_address;
-use holdline_kit::peer::UaMessage;
 use holdline_model::{Command, Millis, NodeId, ServiceHistory, State as _};
+use holdline_peer::UaMessage;
+use holdline_peer::check::at_first_address;
 
 use super::{Due, START, World};
 use crate::node::address;

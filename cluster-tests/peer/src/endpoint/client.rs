@@ -5,13 +5,13 @@ use std::net::SocketAddr;
 
 use bytes::Bytes;
 
-use super::MARKER;
 use super::call::{Call, Cx, Role, Step};
-use super::dialog::{Flavor, UaDialog};
-use super::ledger::{Anomaly, Kind};
-use super::message::{Draft, UaMessage, UaMethod};
-use super::plan::{CallerPlan, PlannedRequest, When};
-use super::resend::{Due, GIVE_UP, Time, UaResend};
+use crate::MARKER;
+use crate::dialog::{Flavor, UaDialog};
+use crate::ledger::{Anomaly, Kind};
+use crate::message::{Draft, UaMessage, UaMethod};
+use crate::plan::{CallerPlan, PlannedRequest, When};
+use crate::resend::{Due, GIVE_UP, Time, UaResend};
 
 /// The method under which the ledger records a copy of the INVITE, to keep it apart from the call.
 const COPY: UaMethod = UaMethod::Other;

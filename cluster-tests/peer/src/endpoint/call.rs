@@ -7,16 +7,16 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+use super::UaDatagram;
 use super::client::Client;
-use super::dialog::{Path, UaDialog};
-use super::endpoint::UaDatagram;
-use super::ids::Ids;
-use super::ledger::{Anomaly, Entry, Kind, LedgerEvent, Way};
-use super::message::{UaMessage, UaMethod};
-use super::plan::{CalleeScript, CallerPlan, InDialog, PlannedRequest, Trigger, When};
-use super::resend::Time;
 use super::server::Server;
-use super::syntax::{SUITE, audio_address, origin, sdes, streams};
+use crate::dialog::{Path, UaDialog};
+use crate::ids::Ids;
+use crate::ledger::{Anomaly, Entry, Kind, LedgerEvent, Way};
+use crate::message::{UaMessage, UaMethod};
+use crate::plan::{CalleeScript, CallerPlan, InDialog, PlannedRequest, Trigger, When};
+use crate::resend::Time;
+use crate::syntax::{SUITE, audio_address, origin, sdes, streams};
 
 /// How long the dialog must have been idle before a BYE, so that the BYE cannot overtake an ACK.
 const QUIET: Duration = Duration::from_millis(500);

@@ -10,8 +10,8 @@ use std::net::SocketAddr;
 use bytes::Bytes;
 use holdline_model::NodeId;
 
-use crate::peer::syntax::streams;
-use crate::peer::{MARKER, UaMessage, UaMethod};
+use crate::syntax::streams;
+use crate::{MARKER, UaMessage, UaMethod};
 
 /// What is wrong with a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]

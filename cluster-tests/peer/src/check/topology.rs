@@ -11,7 +11,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::peer::syntax::param;
+use crate::syntax::param;
 
 /// The values collected so far and the parties that they belong to.
 #[derive(Clone, Debug, Default)]

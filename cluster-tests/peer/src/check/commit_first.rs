@@ -13,7 +13,7 @@ use holdline_model::{
     Target,
 };
 
-use crate::peer::{UaMessage, UaMethod};
+use crate::{UaMessage, UaMethod};
 
 /// What is wrong with a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]

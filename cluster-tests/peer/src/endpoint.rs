@@ -3,12 +3,17 @@
 //! A message affects only the call that its tags and branch identify. Any other message is recorded
 //! in the ledger as a stray, and a stray request other than ACK is rejected.
 
+mod call;
+mod client;
+mod server;
+
 use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::net::SocketAddr;
 
 use bytes::Bytes;
 
-use super::call::{Call, Cx, Exchange, Media, Role};
+use self::call::{Call, Cx, Role};
+pub use self::call::{Exchange, Media};
 use super::dialog::{Flavor, Path};
 use super::ids::Ids;
 use super::ledger::{Anomaly, Entry, Kind, Ledger, Stray, UaRole};

@@ -5,13 +5,13 @@ use std::net::SocketAddr;
 
 use bytes::Bytes;
 
-use super::MARKER;
 use super::call::{Call, Cx, Role, Step};
-use super::dialog::{Flavor, UaDialog};
-use super::ledger::{Anomaly, Kind};
-use super::message::{Draft, UaMessage, UaMethod};
-use super::plan::{CalleeScript, Last, When};
-use super::resend::{Due, Time, UaResend};
+use crate::MARKER;
+use crate::dialog::{Flavor, UaDialog};
+use crate::ledger::{Anomaly, Kind};
+use crate::message::{Draft, UaMessage, UaMethod};
+use crate::plan::{CalleeScript, Last, When};
+use crate::resend::{Due, Time, UaResend};
 
 /// The RSeq of a reliable provisional response.
 const RSEQ: &str = "7";

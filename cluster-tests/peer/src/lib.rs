@@ -9,9 +9,13 @@
 //!
 //! When a node dies, the peer keeps sending to the same address, as a real one does. The virtual IP
 //! moves to a surviving node.
+//!
+//! [`check`] has the checkers for the messages that a switch sends. Only its `commit_first` looks inside
+//! call commands and records. The crate is sans-IO: time and randomness are arguments.
 
-mod call;
-mod client;
+#![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
+
+pub mod check;
 mod dialog;
 mod endpoint;
 mod ids;
@@ -19,12 +23,10 @@ mod ledger;
 mod message;
 mod plan;
 mod resend;
-mod server;
-pub(crate) mod syntax;
+mod syntax;
 
-pub use call::{Exchange, Media};
 pub use dialog::{Flavor, Path};
-pub use endpoint::{Endpoint, UaDatagram};
+pub use endpoint::{Endpoint, Exchange, Media, UaDatagram};
 pub use ledger::{Anomaly, Entry, Kind, Ledger, LedgerEvent, Stray, UaRole, Way};
 pub use message::{Draft, Malformed, UaMessage, UaMethod, UaStartLine};
 pub use plan::{CalleeScript, CallerPlan, InDialog, Last, Order, PlannedRequest, Trigger, When};

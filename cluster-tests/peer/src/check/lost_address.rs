@@ -3,7 +3,7 @@
 
 use std::net::SocketAddr;
 
-use crate::peer::{Anomaly, Entry, Kind, UaMessage, UaMethod};
+use crate::{Anomaly, Entry, Kind, UaMessage, UaMethod};
 
 /// Returns a message as it would be sent from the first of `addresses`, whose hosts must have the
 /// same length. A retransmission from another address may differ in nothing else.
