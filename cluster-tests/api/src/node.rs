@@ -13,6 +13,7 @@ use holdline_config::Config;
 use holdline_control::Control;
 use holdline_model::{ClockReading, GroupId, UtcOffset};
 use holdline_raft::{RaftHandle, Storage, Timekeeper as _};
+use holdline_runtime::clock::ClusterClock;
 use holdline_server::{
     AlarmSender, Clock, Machine, Node, NodeContext, NodeError, NodeRunner as _, RealMachine,
 };
@@ -21,7 +22,6 @@ use holdline_storage::{
     DataDir, Engine as _, LogOptions, LogStore, MemoryEngine, ScanOrder, SnapshotStore, Space,
     StateBatch, StateStore, Table,
 };
-use holdline_switch::clock::ClusterClock;
 use holdline_transport::{
     ConnectionPermit, Datagram, Sockets, StreamEvents, StreamOptions, Streams, Tls,
 };

@@ -7,7 +7,7 @@ use holdline_model::access::{
     AccessCommand, AccessRole, ApiToken, AttemptState, AuditEvent, AuditRetention,
     IdempotencyRecord,
 };
-use holdline_replica::ReplicaError;
+use holdline_runtime::ReplicaError;
 
 /// Audits a drain and creates a token for it. An undrain revokes the token.
 pub(crate) async fn audit_drain(

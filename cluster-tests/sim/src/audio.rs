@@ -17,8 +17,8 @@ use holdline_config::SpeechConfig;
 use holdline_http::Client;
 use holdline_model::audio::{Speech, Tracks};
 use holdline_model::{CallId, LegId};
+use holdline_runtime::NodeRuntime;
 use holdline_switch::media::{AudioLink, AudioTools, SoundFile};
-use holdline_switch::runtime::NodeRuntime;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout_at};
 

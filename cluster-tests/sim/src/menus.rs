@@ -18,7 +18,7 @@ use holdline_model::conference::JoinSettings;
 use holdline_model::program::{ConferenceVerb, Destination, DialVerb, Fetch, GatherVerb, Verb};
 use holdline_model::recording::RecordingSettings;
 use holdline_model::{CallId, LegId};
-use holdline_switch::applications::SimulatedApplication;
+use holdline_runtime::applications::SimulatedApplication;
 use parking_lot::Mutex;
 
 use crate::workload::{MENU, MENU_PARTY};

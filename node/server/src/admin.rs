@@ -11,7 +11,7 @@ use holdline_config::{Config, files};
 use holdline_control::Control;
 use holdline_control::active_config::CERTIFICATE_POLL_INTERVAL;
 use holdline_model::NodeAddress;
-use holdline_switch::runtime::NodeRuntime;
+use holdline_runtime::NodeRuntime;
 use holdline_transport::{Tls, TlsFiles};
 use holdline_trust::{ClusterKeyring, admin_identity};
 

@@ -5,8 +5,8 @@ use holdline_config::Config;
 use holdline_model::{ClusterId, NodeAddress, NodeId};
 use holdline_raft::{JoinClient, Joining};
 use holdline_rpc::ClusterIdCell;
+use holdline_runtime::clock::Clock;
 use holdline_storage::DataDir;
-use holdline_switch::clock::Clock;
 use holdline_trust::name;
 
 use crate::links::PeerLinks;

@@ -10,7 +10,7 @@ use holdline_cluster::gossip::{
 use holdline_config::Config;
 use holdline_model::{Format, NodeAddress, NodeRecord, NodeUp};
 use holdline_raft::{Action, RaftHandle};
-use holdline_switch::runtime::NodeRuntime;
+use holdline_runtime::NodeRuntime;
 use holdline_trust::{ClusterKeyring, ClusterKeys};
 use tokio::sync::{mpsc, watch};
 use tokio::time::timeout;

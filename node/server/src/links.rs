@@ -11,7 +11,7 @@ use futures::channel::mpsc;
 use holdline_config::{Config, name_hash};
 use holdline_control::JoinTokens;
 use holdline_rpc::Connect;
-use holdline_switch::runtime::NodeRuntime;
+use holdline_runtime::NodeRuntime;
 use holdline_transport::{Tls, TlsFiles};
 use holdline_trust::{
     ClusterKeyring, ConnectionInspector, JoinEndpoint, JoinHandler, NodeTls, Revocations, name,

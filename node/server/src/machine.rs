@@ -22,8 +22,8 @@ use holdline_model::{GroupId, Transport};
 use holdline_raft::Storage;
 use holdline_recording::{Directory, DiskDirectory};
 use holdline_rpc::Connect;
+use holdline_runtime::applications::SimulatedApplication;
 use holdline_storage::{DataDir, Space};
-use holdline_switch::applications::SimulatedApplication;
 use holdline_transport::dns::{DnsOptions, NameServers, Resolver};
 use holdline_transport::{
     ConnectionPermit, Datagram, SocketOptions, Sockets, StreamEvents, StreamOptions, Streams, Tls,

@@ -9,7 +9,7 @@ use holdline_cluster::gossip::ExitNotice;
 use holdline_config::Config;
 use holdline_control::NodeMonitor;
 use holdline_control::health::readiness::checks;
-use holdline_switch::clock::Clock;
+use holdline_runtime::clock::Clock;
 use holdline_switch::media::Relay;
 use holdline_transport::{Tls, TlsFiles};
 use metrics_exporter_prometheus::PrometheusHandle;

@@ -7,9 +7,9 @@ use holdline_config::{Config, ConfiguredMember, VirtualIpConfig};
 use holdline_model::{Format, GroupId, Incarnation, Millis, NodeUp};
 use holdline_raft::{Member, RaftHandle, RaftOptions, RaftTuning, WallClock};
 use holdline_rpc::{ActiveFormat, Connect};
+use holdline_runtime::NodeRuntime;
+use holdline_runtime::clock::ClusterClock;
 use holdline_storage::DataDir;
-use holdline_switch::clock::ClusterClock;
-use holdline_switch::runtime::NodeRuntime;
 use holdline_transport::virtual_ip::{
     AddressMover, Bind, CommandMover, CommandOptions, Netlink, NetlinkOptions,
 };

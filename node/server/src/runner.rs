@@ -7,8 +7,8 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use holdline_control::raft_timing::RaftTiming;
 use holdline_raft::Eviction;
+use holdline_runtime::NodeRuntime;
 use holdline_storage::mark_corrupt;
-use holdline_switch::runtime::NodeRuntime;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 

@@ -3,8 +3,7 @@
 use std::sync::Arc;
 
 use holdline_control::active_config::CERTIFICATE_POLL_INTERVAL;
-use holdline_switch::names;
-use holdline_switch::runtime::NodeRuntime;
+use holdline_runtime::{NodeRuntime, names};
 use holdline_transport::dns::{Locator, Resolver};
 use holdline_transport::{Datagram, Ports, StreamEvents, Tls};
 use tokio::sync::mpsc;

@@ -10,10 +10,9 @@ use holdline_control::active_config::ConfigLoader;
 use holdline_control::raft_timing::RaftTiming;
 use holdline_control::{Control, ControlParts, NodeMonitor, alarms};
 use holdline_raft::{Lease, RaftHandle, RaftNode};
-use holdline_replica::Replica;
+use holdline_runtime::{NodeRuntime, Replica};
 use holdline_storage::{DataDir, DataDirError};
 use holdline_switch::media::Relay;
-use holdline_switch::runtime::NodeRuntime;
 use holdline_switch::{Sources, Switch, SwitchParts};
 use holdline_transport::virtual_ip::{self, AddressMover};
 use holdline_transport::{Tls, TlsFiles};
@@ -93,7 +92,13 @@ pub(crate) async fn start<M: Machine>(
     let switch = Switch::start(runtime, &parts)?;
 
     let replica = Replica::new(runtime, raft.clone(), parts.forwarder.clone());
-    let outbox = holdline_delivery::start(runtime, &replica, &switch, machine.alarm_sender());
+    let outbox = holdline_delivery::start(
+        runtime,
+        &replica,
+        &switch.config,
+        &switch.auth_tokens,
+        machine.alarm_sender(),
+    );
     let revocations = links.revocations();
     let stopping = watch::Sender::new(false);
     let parts = ControlParts {

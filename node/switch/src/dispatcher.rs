@@ -28,6 +28,9 @@ use holdline_model::{CallIdentifier, Flow, Millis, NodeId, SlotId};
 use holdline_raft::{Lease, RaftHandle};
 use holdline_routing::registration_slot;
 use holdline_routing::{NoNames, ProbeId};
+use holdline_runtime::active_config::ActiveConfig;
+use holdline_runtime::pulse::Pulse;
+use holdline_runtime::table::SharedTable;
 use holdline_sip::message::{
     HeaderName, Message, Method, ParseErrorKind, ReceivedRequest, Via, quoted_branch,
 };
@@ -37,18 +40,16 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
 
-use crate::active_config::ActiveConfig;
 use crate::backpressure::BackpressureQueue;
 use crate::cut_off::{InviteAction, RecentInvites};
 use crate::destination::{self, Destination};
 use crate::egress::Egress;
 use crate::protect::Protection;
 use crate::protect::pressure::{Pressure, QueueWatch};
-use crate::pulse::Pulse;
 use crate::report::dropped;
 use crate::shard::ToShard;
 use crate::trunks::{ToTrunks, TrunkSender};
-use crate::{SharedTable, isolated, report, shard_of, unanswered};
+use crate::{isolated, report, shard_of, unanswered};
 
 /// The dispatcher task.
 #[derive(Debug)]

@@ -10,17 +10,18 @@ use holdline_leg::TrunkHosts;
 use holdline_model::{Flow, Millis, NodeId, Transport};
 use holdline_raft::RaftHandle;
 use holdline_routing::{Listeners, Trunk, TrunkRole};
+use holdline_runtime::active_config::ActiveConfig;
+use holdline_runtime::names::KnownNames;
+use holdline_runtime::table::SharedTable;
 use holdline_sip::message::Message;
 use holdline_transport::{Datagram, Ports, SendOutcome, StreamOutcome, Streams};
 use tokio::sync::watch;
 
-use crate::active_config::ActiveConfig;
 use crate::deferred_sends::{DeferredSends, Stranded};
 use crate::flows::{FlowLookup, KnownFlow};
-use crate::names::KnownNames;
 use crate::parked_sends::{Listener, ParkedSends};
 use crate::unanswered::UnansweredRequests;
-use crate::{SharedTable, network, next_hop};
+use crate::{network, next_hop};
 
 /// The path of outgoing messages. Clones share their state.
 #[derive(Clone, Debug)]

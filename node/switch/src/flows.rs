@@ -16,10 +16,9 @@ use holdline_leg::is_leg_of_user;
 use holdline_model::{
     Aor, Binding, CallIdentifier, Flow, LocationRecord, Millis, StandaloneRecord,
 };
+use holdline_runtime::clock::Clock;
 use holdline_sip::message::{Message, Method, Uri};
 use holdline_storage::StateReader;
-
-use crate::clock::Clock;
 
 /// Looks up flows in the replicated bindings.
 #[derive(Clone, Debug)]

@@ -23,6 +23,7 @@ use holdline_model::{
 };
 use holdline_raft::{RaftHandle, offload};
 use holdline_routing::Addresses;
+use holdline_runtime::clock::Clock;
 use holdline_sip::message::{Message, Method, ReceivedRequest};
 use holdline_storage::{CdrSpool, StateError};
 use parking_lot::Mutex;
@@ -32,7 +33,6 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tracing::{error, warn};
 
-use crate::clock::Clock;
 use crate::egress::Egress;
 use crate::report;
 

@@ -10,12 +10,12 @@ use std::time::Duration;
 use holdline_call::Keepalives;
 use holdline_model::{Flow, LocationRecord, Millis, Transport};
 use holdline_raft::RaftHandle;
+use holdline_runtime::active_config::ActiveConfig;
+use holdline_runtime::clock::Clock;
 use tokio::sync::watch;
 use tokio::time::MissedTickBehavior;
 use tokio_util::task::TaskTracker;
 
-use crate::active_config::ActiveConfig;
-use crate::clock::Clock;
 use crate::egress::Egress;
 use crate::push::PushSender;
 

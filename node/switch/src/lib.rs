@@ -13,7 +13,6 @@
 //! | `egress` | sends from the address that the peer knows, through another node if needed | none |
 //! | `deferred_sends` | runs a read barrier before sending to a disconnected device | one |
 //! | `parked_sends` | holds messages for a connection until its address is open again | none |
-//! | [`names`] | keeps the host names of trunks resolved | one |
 //! | [`network`] | peers' certificates and the host's routes, for routing decisions | none |
 //! | [`ownership`] | reconciles shards and virtual IPs with the slot table and the lease | one |
 //! | [`media`] | runs the media relay and the audio workers, passes them sessions and plans, and commits their reports | several |
@@ -21,15 +20,9 @@
 //! | [`registrations`] | registers the cluster with carriers | one |
 //! | `keepalives` | keeps idle phones and apps reachable | one |
 //! | [`call_requests`] | what the API asks of a shard, and the replies that wait for a commit | none |
-//! | [`applications`] | requests verbs from applications, with circuit breakers and fallbacks | none |
 //! | [`push`] | posts push notifications to the webhook | one |
-//! | [`active_config`], [`rate_cache`] | the parsed configuration and its rate tables | none |
-//! | [`peer_index`] | trusted sources, TLS identities and host names of trunks, indexed for any number of tenants | none |
-//! | [`auth_tokens`] | reads, creates and rotates the tenants' auth tokens | none |
 //! | [`traces`] | records call traces and sends them to collectors | several |
 //! | [`stats`] | aggregates CDRs into call statistics, and commits counts of rejected calls | two |
-//! | [`pulse`] | detects a loop that has stopped running | none |
-//! | [`runtime`], [`clock`] | the environment of every component of the node | none |
 //!
 //! Call logic is in `node/core/call`, slot ownership in `raft/apply`, and failure detection in `raft`.
 //! All queues are bounded. An excess datagram is dropped and counted, and the peer retransmits it.
@@ -37,14 +30,10 @@
 //!
 //! Invariant: without a valid lease, no shard sends or proposes anything.
 
-pub mod active_config;
-pub mod applications;
-pub mod auth_tokens;
 mod backpressure;
 pub mod call_requests;
 mod call_span;
 mod catch_up;
-pub mod clock;
 mod cut_off;
 mod deferred_sends;
 mod destination;
@@ -58,30 +47,24 @@ mod keepalives;
 mod logins;
 mod lookups;
 pub mod media;
-pub mod names;
 pub mod network;
 mod next_hop;
 mod owned_slots;
 pub mod ownership;
 mod parked_sends;
-pub mod peer_index;
 pub mod protect;
-pub mod pulse;
 pub mod push;
-pub mod rate_cache;
 pub mod registrations;
-mod rejections;
 mod report;
-pub mod runtime;
 pub mod shard;
+mod shard_of;
 mod start;
 pub mod stats;
-mod table;
 pub mod traces;
 mod trunks;
 mod unacquired;
 mod unanswered;
 
 pub use dispatcher::Sources;
+pub use shard_of::shard_of;
 pub use start::{Switch, SwitchParts};
-pub use table::{SharedTable, shard_of};

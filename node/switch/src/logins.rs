@@ -13,11 +13,10 @@ use holdline_model::limit::{CustomerCommand, LoginReport, TrunkPeers};
 use holdline_model::limits::MAX_REPORTED_LOGINS;
 use holdline_model::{Command, Name, NodeId, Reply};
 use holdline_raft::RaftHandle;
+use holdline_runtime::clock::Clock;
 use holdline_storage::StateReader;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
-
-use crate::clock::Clock;
 
 /// The number of wrong passwords for each login.
 type Failures = Vec<(Box<str>, u32)>;

@@ -12,12 +12,11 @@ use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use holdline_call::{Input, Query};
 use holdline_model::CallId;
+use holdline_runtime::active_config::ActiveConfig;
+use holdline_runtime::clock::Clock;
 use holdline_transport::dns::Locator;
 use tokio::sync::watch;
 use tokio::time::timeout;
-
-use crate::active_config::ActiveConfig;
-use crate::clock::Clock;
 
 /// The queries of one shard that are in flight.
 #[derive(Debug)]

@@ -29,6 +29,9 @@ use holdline_model::{
 };
 use holdline_raft::{Action, AppliedEffect, Impairment, Lease, RaftHandle, Subscription};
 use holdline_routing::Listeners;
+use holdline_runtime::clock::Clock;
+use holdline_runtime::pulse::Pulse;
+use holdline_runtime::table::{SharedTable, concerns_slots};
 use holdline_storage::StateReader;
 use holdline_trace::RecoveredCall;
 use holdline_transport::virtual_ip::VirtualIps;
@@ -38,15 +41,12 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tracing::{error, info, warn};
 
-use crate::clock::Clock;
 use crate::gaps::{GapWatch, Sighting};
 use crate::media::MediaHealth;
 use crate::owned_slots::{OwnedSlots, SlotChange};
-use crate::pulse::Pulse;
 use crate::shard::ToShard;
-use crate::table::concerns_slots;
+use crate::shard_of;
 use crate::unacquired::Unacquired;
-use crate::{SharedTable, shard_of};
 
 /// The reconciler task.
 #[derive(Debug)]
@@ -69,7 +69,7 @@ pub(crate) struct SlotReconciler {
     /// How long a virtual IP stays on this host after a planned move.
     pub(crate) overlap: Duration,
     pub(crate) ports: Ports,
-    pub(crate) config: watch::Receiver<Arc<crate::active_config::ActiveConfig>>,
+    pub(crate) config: watch::Receiver<Arc<holdline_runtime::active_config::ActiveConfig>>,
     pub(crate) clock: Clock,
     pub(crate) tasks: TaskTracker,
     pub(crate) progress: watch::Sender<OwnershipProgress>,

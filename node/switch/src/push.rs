@@ -14,14 +14,13 @@ use holdline_http::{Client, Request};
 use holdline_model::hash::{fnv1a, mix};
 use holdline_model::limits::is_within_share;
 use holdline_model::{Aor, Millis, Name, PushAddress};
+use holdline_runtime::active_config::ActiveConfig;
+use holdline_runtime::clock::Clock;
 use holdline_sip::message::Address;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::sync::{mpsc, watch};
 use tracing::{info, warn};
-
-use crate::active_config::ActiveConfig;
-use crate::clock::Clock;
 
 const TIMEOUT: Duration = Duration::from_secs(5);
 

@@ -14,16 +14,16 @@ use holdline_raft::RaftHandle;
 use holdline_routing::{
     RegistrationOutcome, RegistrationOutput, Registrations, Site, Surroundings,
 };
+use holdline_runtime::active_config::ActiveConfig;
+use holdline_runtime::clock::Clock;
+use holdline_runtime::names::KnownNames;
 use holdline_sip::message::Message;
 use holdline_storage::StateReader;
 use tokio::sync::{mpsc, watch};
 use tokio::time::MissedTickBehavior;
 use tracing::{info, warn};
 
-use crate::active_config::ActiveConfig;
-use crate::clock::Clock;
 use crate::egress::Egress;
-use crate::names::KnownNames;
 
 /// The capacity of the task's queue. An excess response is dropped, and our request is retransmitted.
 pub(crate) const QUEUE: usize = 4_096;

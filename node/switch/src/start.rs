@@ -12,6 +12,13 @@ use holdline_model::{Millis, Name, NodeUp};
 use holdline_raft::RaftHandle;
 use holdline_recording::{Recordings, RecordingsParts};
 use holdline_routing::{Trunks, TrunksView};
+use holdline_runtime::NodeRuntime;
+use holdline_runtime::active_config::ActiveConfig;
+use holdline_runtime::applications::{Applications, SimulatedApplication};
+use holdline_runtime::auth_tokens::AuthTokens;
+use holdline_runtime::names::{self, KnownNames};
+use holdline_runtime::pulse::Pulses;
+use holdline_runtime::table::SharedTable;
 use holdline_sip::digest::NonceKey;
 use holdline_storage::Space;
 use holdline_transport::dns::Locator;
@@ -19,9 +26,6 @@ use holdline_transport::virtual_ip::{AddressMover, VirtualIpOptions, VirtualIps}
 use holdline_transport::{Ports, Streams};
 use tokio::sync::{mpsc, watch};
 
-use crate::active_config::ActiveConfig;
-use crate::applications::{Applications, SimulatedApplication};
-use crate::auth_tokens::AuthTokens;
 use crate::backpressure::BackpressureQueue;
 use crate::cut_off::RecentInvites;
 use crate::deferred_sends::DeferredSends;
@@ -34,7 +38,6 @@ use crate::keepalives::KeepaliveSender;
 use crate::logins::LoginCounter;
 use crate::lookups::PendingLookups;
 use crate::media::{self, MediaHealth, MediaParts, Recorder, TrunkAddresses};
-use crate::names::{self, KnownNames};
 use crate::network::Network;
 use crate::ownership::{self, ExclusiveAddresses, OwnershipProgress, SlotReconciler};
 use crate::parked_sends::ParkedSends;
@@ -42,14 +45,11 @@ use crate::protect::disk::{DiskFill, DiskGuard};
 use crate::protect::pressure::Pressure;
 use crate::protect::token_leases::{self, LeaseRenewer};
 use crate::protect::{Protection, ban_sync, overload};
-use crate::pulse::Pulses;
 use crate::push::PushSender;
 use crate::registrations::{self, Registrant, ToRegistrations};
-use crate::runtime::NodeRuntime;
 use crate::shard::{self, ShardParts, ToShard};
 use crate::stats::StatsService;
 use crate::stats::rejected::RejectedCalls;
-use crate::table::SharedTable;
 use crate::traces::Traces;
 use crate::traces::tap::TraceTap;
 use crate::trunks::{self, TrunkChannels, TrunkMonitor, TrunkSender};
@@ -231,12 +231,14 @@ impl Switch {
     /// Applies a configuration version to the components that do not watch it. See
     /// [`ActiveConfig::install`].
     pub fn install(&self, active: &Arc<ActiveConfig>) {
-        active.install(&self.protection, &self.egress.ports);
+        self.protection.install(active);
+        active.install(&self.egress.ports);
     }
 
     /// Like [`Self::install`], if only rows have changed.
     pub fn install_rows(&self, active: &Arc<ActiveConfig>) {
-        active.install_rows(&self.protection, &self.egress.ports);
+        self.protection.install_rows(active);
+        active.install_rows(&self.egress.ports);
     }
 
     pub const fn ports(&self) -> &Ports {

@@ -18,6 +18,8 @@ use holdline_routing::{
     CallOutcome, ClusterReports, Tracking, TrunkAddress, TrunkInput, TrunkOutput, TrunkReport,
     TrunkRole, Trunks, TrunksView,
 };
+use holdline_runtime::active_config::{ActiveConfig, MAX_PROBED_ROW_TRUNKS, while_failing};
+use holdline_runtime::clock::Clock;
 use holdline_sip::locate::LocateRequest;
 use holdline_storage::StateReader;
 use holdline_transport::dns::Locator;
@@ -25,8 +27,6 @@ use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
-use crate::active_config::{ActiveConfig, MAX_PROBED_ROW_TRUNKS, while_failing};
-use crate::clock::Clock;
 use crate::egress::Egress;
 use crate::report;
 

@@ -9,7 +9,7 @@ use std::assert_matches;
 use holdline_control::PurgeBy;
 use holdline_model::access::AccessRole::{Billing, Operator};
 use holdline_model::{Cdr, CdrCommand, CdrRetention, Command};
-use holdline_replica::ReplicaError;
+use holdline_runtime::ReplicaError;
 use proptest::prelude::*;
 use proptest::sample::select;
 

@@ -17,7 +17,7 @@ use axum::response::{IntoResponse, Response};
 use holdline_api::kind::Forbidden;
 use holdline_api::{AuditRule, Problem, Right};
 use holdline_model::access::Holder;
-use holdline_replica::ReplicaError;
+use holdline_runtime::ReplicaError;
 use tokio_util::task::TaskTracker;
 use tracing::Instrument as _;
 

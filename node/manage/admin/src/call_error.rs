@@ -10,7 +10,7 @@ use holdline_api::kind::{
 };
 use holdline_control::ClusterApiError;
 use holdline_model::program::CallError;
-use holdline_replica::ReplicaError;
+use holdline_runtime::ReplicaError;
 
 use crate::params::shortened;
 

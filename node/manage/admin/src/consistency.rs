@@ -11,7 +11,7 @@ use axum::response::{IntoResponse, Response};
 use holdline_api::Problem;
 use holdline_api::kind::{BadRequest, Unavailable};
 use holdline_model::Millis;
-use holdline_replica::Replica;
+use holdline_runtime::Replica;
 
 /// The request extension that marks a stale read.
 #[derive(Clone, Copy, Debug)]

@@ -23,7 +23,7 @@ use holdline_api::{IdentityView, Problem};
 use holdline_config::{OidcConfig, SecureUrl};
 use holdline_model::access::Holder;
 use holdline_model::{Millis, NodeId};
-use holdline_replica::Replica;
+use holdline_runtime::Replica;
 use tokio::time::timeout;
 use tower::ServiceExt as _;
 

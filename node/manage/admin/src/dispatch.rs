@@ -13,7 +13,7 @@ use axum::response::Response;
 use axum::routing::{MethodFilter, on};
 use holdline_api::kind::BadRequest;
 use holdline_api::{Authentication, Problem, RouteRequest};
-use holdline_switch::active_config::ActiveConfig;
+use holdline_runtime::active_config::ActiveConfig;
 use tokio::sync::watch;
 
 use crate::Caller;

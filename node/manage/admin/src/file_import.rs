@@ -9,7 +9,7 @@ use axum::body::{Body, HttpBody as _};
 use futures::StreamExt as _;
 use holdline_api::Problem;
 use holdline_api::kind::BadRequest;
-use holdline_replica::{Progress, ReplicaError};
+use holdline_runtime::{Progress, ReplicaError};
 use tokio::sync::{Mutex, MutexGuard};
 
 use crate::guard;

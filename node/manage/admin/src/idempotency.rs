@@ -18,7 +18,7 @@ use holdline_api::{Problem, time};
 use holdline_control::AccessStore;
 use holdline_model::UtcOffset;
 use holdline_model::access::{AccessCommand, AttemptState, IdempotencyRecord, Sha256Hash};
-use holdline_replica::{Replica, ReplicaError};
+use holdline_runtime::{Replica, ReplicaError};
 use sha2::{Digest as _, Sha256};
 
 use super::consistency::catch_up;

@@ -21,7 +21,7 @@ use holdline_control::Control;
 use holdline_model::Name;
 use holdline_model::limit::{Allowed, LimitRequest, Operation, Throttled};
 use holdline_raft::RaftHandle;
-use holdline_switch::clock::Clock;
+use holdline_runtime::clock::Clock;
 use holdline_switch::protect::Protection;
 
 use super::audience::{self, Audience};

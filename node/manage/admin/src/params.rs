@@ -4,7 +4,7 @@ use holdline_api::kind::BadRequest;
 pub(super) use holdline_api::parameter::{parse, shortened};
 use holdline_api::{Problem, time};
 use holdline_model::{Calendar, Millis, NumberPattern};
-use holdline_replica::{Replica, ReplicaError};
+use holdline_runtime::{Replica, ReplicaError};
 
 /// Parses a time: RFC 3339, a date, or Unix milliseconds.
 pub(super) fn time(name: &str, text: &str) -> Result<Millis, Problem> {

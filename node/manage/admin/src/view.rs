@@ -28,9 +28,9 @@ use holdline_model::{
     CallCriteria, CallRecord, Cause, Cdr, ChargedParty, LegId, Name, RouteDecision, Side,
     SlotRecord,
 };
-use holdline_replica::ReplicaError;
+use holdline_runtime::ReplicaError;
+use holdline_runtime::active_config::ActiveConfig;
 use holdline_stats::{Dimension, OTHER, StatsReport};
-use holdline_switch::active_config::ActiveConfig;
 use holdline_trace::{CallEnding, CallSummary, Ladder, TraceVerdict, tenant_cause};
 use serde::Serialize;
 use serde::de::DeserializeOwned;

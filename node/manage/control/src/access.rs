@@ -3,7 +3,7 @@
 
 use holdline_model::access::{AccessCommand, ApiToken, IdempotencyRecord, Sha256Hash};
 use holdline_model::{Command, Name};
-use holdline_replica::{Replica, ReplicaError};
+use holdline_runtime::{Replica, ReplicaError};
 
 /// Reads and changes the records of access control. Clones are cheap.
 #[derive(Clone, Debug)]

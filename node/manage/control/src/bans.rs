@@ -7,7 +7,7 @@ use std::time::Duration;
 use holdline_guard::BanReason;
 use holdline_model::ban::ManualBans;
 use holdline_model::{Command, Format};
-use holdline_replica::Replica;
+use holdline_runtime::Replica;
 use holdline_switch::protect::{Protection, ban_sync};
 
 const ROUND: Duration = Duration::from_secs(1);

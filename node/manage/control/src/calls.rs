@@ -11,10 +11,11 @@ use std::time::Duration;
 use holdline_cluster::forward::Forwarder;
 use holdline_model::program::{CallError, NewCall, Order, RequestKey};
 use holdline_model::{CallId, mutant};
-use holdline_replica::{Replica, ReplicaError};
+use holdline_runtime::table::SharedTable;
+use holdline_runtime::{Replica, ReplicaError};
 use holdline_switch::call_requests::CallRequest;
 use holdline_switch::shard::ToShard;
-use holdline_switch::{SharedTable, shard_of};
+use holdline_switch::shard_of;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{sleep, timeout};
 

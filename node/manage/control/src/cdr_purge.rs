@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use holdline_api::{NodePurgeView, PurgeState};
 use holdline_model::{CdrCommand, CdrCursor, CdrCutoff, CdrId, Command, PurgeCdrs};
-use holdline_replica::{Replica, ReplicaError};
+use holdline_runtime::{Replica, ReplicaError};
 use holdline_storage::{CdrReadError, OldestCdrs, StateReader};
 use parking_lot::Mutex;
 use tracing::{error, info};

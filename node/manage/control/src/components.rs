@@ -8,7 +8,7 @@ use std::sync::Arc;
 use holdline_cluster::gossip::NodeTexts;
 use holdline_config::Config;
 use holdline_delivery::{Cursors, Queues};
-use holdline_replica::Replica;
+use holdline_runtime::Replica;
 use holdline_storage::DataDir;
 use holdline_switch::Switch;
 use tokio::sync::{Mutex, watch};

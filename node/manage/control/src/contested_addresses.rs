@@ -11,10 +11,10 @@ use std::time::Duration;
 use holdline_model::alarm::Finding;
 use holdline_model::holders::AddressHolders;
 use holdline_model::{Command, Format};
-use holdline_replica::Replica;
 use holdline_routing::{Names as _, Trunk};
+use holdline_runtime::Replica;
+use holdline_runtime::names::KnownNames;
 use holdline_switch::Switch;
-use holdline_switch::names::KnownNames;
 use parking_lot::Mutex;
 
 use crate::health::AlarmKind::AddressContested;

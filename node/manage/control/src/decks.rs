@@ -14,10 +14,10 @@ use holdline_deck::{
 };
 use holdline_model::deck::{CHUNK_BYTES, DeckCommand, RatesChunk, RatesId, StoredRates};
 use holdline_model::{Command, Format, Millis, Name};
-use holdline_replica::{Replica, ReplicaError};
 use holdline_routing::Routing;
-use holdline_switch::active_config::ActiveConfig;
-use holdline_switch::rate_cache::rated_routing;
+use holdline_runtime::active_config::ActiveConfig;
+use holdline_runtime::rate_cache::rated_routing;
+use holdline_runtime::{Replica, ReplicaError};
 use tokio::sync::watch;
 
 use crate::staging::{Stager, commit_idempotent};

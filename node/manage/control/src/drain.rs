@@ -12,9 +12,9 @@ use holdline_api::{StayingLegView, StayingReason};
 use holdline_cluster::ownership::SlotTable;
 use holdline_model::{CallRecord, Command, LegRecord, NodeId, Relocation, SetDraining};
 use holdline_raft::RaftHandle;
+use holdline_runtime::NodeRuntime;
 use holdline_storage::{StateError, StateReader};
 use holdline_switch::Switch;
-use holdline_switch::runtime::NodeRuntime;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{info, warn};
 

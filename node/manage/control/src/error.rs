@@ -4,9 +4,9 @@ use holdline_config::PlanError;
 use holdline_model::access::AccessRole;
 use holdline_model::{CallId, Name, NodeId};
 use holdline_raft::{ChangeError, InitError};
-use holdline_replica::ReplicaError;
+use holdline_runtime::ReplicaError;
+use holdline_runtime::rate_cache::RatesError;
 use holdline_storage::StateError;
-use holdline_switch::rate_cache::RatesError;
 
 /// Why a cluster operation failed.
 #[derive(Debug, thiserror::Error)]

@@ -12,8 +12,7 @@ use std::time::Duration;
 
 use holdline_config::{NewConfig, PlanError, read_cluster_file};
 use holdline_model::access::ApiToken;
-use holdline_replica::Replica;
-use holdline_switch::runtime::NodeRuntime;
+use holdline_runtime::{NodeRuntime, Replica};
 use tracing::warn;
 
 use crate::configuration::Configuration;

@@ -21,7 +21,7 @@ use holdline_model::access::{
 };
 use holdline_model::{Millis, Name, NodeId, NodeRecord, NodeRole, Rejection};
 use holdline_raft::JoinRejection;
-use holdline_replica::{Replica, ReplicaError};
+use holdline_runtime::{Replica, ReplicaError};
 use holdline_trust::JoinToken;
 use serde::{Deserialize, Serialize};
 use tracing::info;

@@ -2,7 +2,7 @@
 
 use holdline_model::{ClusterId, Command, Format, NodeId, SetDraining, SetFormat};
 use holdline_raft::{ChangedMembership, Founded, InitError, MemberChange};
-use holdline_replica::{Replica, ReplicaError};
+use holdline_runtime::{Replica, ReplicaError};
 use tokio_util::sync::CancellationToken;
 use tracing::Instrument as _;
 

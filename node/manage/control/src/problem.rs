@@ -10,8 +10,8 @@ use holdline_api::kind::{
 use holdline_config::{EditError, PlanError};
 use holdline_guard::BanError;
 use holdline_raft::{ChangeError, InitError};
-use holdline_replica::ReplicaError;
 use holdline_routing::numbers::{NumberCause, NumberError};
+use holdline_runtime::ReplicaError;
 
 use crate::error::{ClusterApiError, KeyError};
 use crate::queries::DiagnosticsError;

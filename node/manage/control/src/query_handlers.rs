@@ -6,8 +6,7 @@ use std::sync::Arc;
 use holdline_api::QuotaView;
 use holdline_cluster::forward::Forwarder;
 use holdline_delivery::{FeedKind, Outbox};
-use holdline_replica::{Replica, SearchCdrs};
-use holdline_switch::runtime::NodeRuntime;
+use holdline_runtime::{NodeRuntime, Replica, SearchCdrs};
 
 use crate::components::Control;
 use crate::queries::{

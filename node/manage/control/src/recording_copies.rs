@@ -18,7 +18,7 @@ use holdline_model::recording::{
 };
 use holdline_model::{Command, Format, Incarnation, Millis, NodeId, NodeRole, counted};
 use holdline_recording::{Recordings, RunCopies};
-use holdline_replica::{Replica, ReplicaError};
+use holdline_runtime::{Replica, ReplicaError};
 use holdline_storage::StateError;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};

@@ -10,7 +10,7 @@ use std::time::Duration;
 use holdline_cluster::gossip::{GossipBroadcast, NodeTexts};
 use holdline_model::NodeId;
 use holdline_raft::{RaftHandle, offload};
-use holdline_switch::runtime::NodeRuntime;
+use holdline_runtime::NodeRuntime;
 use tracing::warn;
 
 use crate::raft_timing::RaftTiming;

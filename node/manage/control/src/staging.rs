@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use holdline_model::Command;
-use holdline_replica::{Replica, ReplicaError};
+use holdline_runtime::{Replica, ReplicaError};
 
 /// Discards what a change has staged, also if its request is abandoned. The command must have no effect on
 /// a change that has been committed.

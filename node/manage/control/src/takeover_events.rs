@@ -12,8 +12,8 @@ use holdline_model::program::CallEventKind;
 use holdline_model::stream::{StreamCommand, StreamInterests, TakenOver};
 use holdline_model::{CallId, Command, NodeId, SlotId, SlotRecord};
 use holdline_raft::{Action, RaftHandle};
+use holdline_runtime::clock::Clock;
 use holdline_storage::{StateError, StateReader};
-use holdline_switch::clock::Clock;
 use tokio_util::task::TaskTracker;
 
 pub(crate) async fn run(me: NodeId, raft: RaftHandle, clock: Clock, tasks: TaskTracker) {

@@ -2,7 +2,7 @@
 
 use holdline_model::Command;
 use holdline_model::user_import::{UserChunk, UserImportCommand};
-use holdline_replica::{Replica, ReplicaError};
+use holdline_runtime::{Replica, ReplicaError};
 
 use crate::staging::{DiscardOnDrop, Stager, commit_idempotent};
 

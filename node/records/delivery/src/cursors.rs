@@ -6,7 +6,7 @@ use holdline_model::{
     Cdr, CdrCommand, CdrCursor, CdrFilter, Command, CursorChange, CursorCommand, CursorKind, Name,
     Rejection,
 };
-use holdline_replica::{Replica, ReplicaError};
+use holdline_runtime::{Replica, ReplicaError};
 use holdline_storage::CdrQuery;
 
 /// Moves the cursors, and reads the CDRs after them.

@@ -26,9 +26,10 @@ mod webhooks;
 
 use std::sync::Arc;
 
-use holdline_replica::Replica;
-use holdline_switch::Switch;
-use holdline_switch::runtime::NodeRuntime;
+use holdline_runtime::active_config::ActiveConfig;
+use holdline_runtime::auth_tokens::AuthTokens;
+use holdline_runtime::{NodeRuntime, Replica};
+use tokio::sync::watch;
 
 pub use cursors::Cursors;
 pub use files::webhook_files;
@@ -39,10 +40,10 @@ pub use queues::Queues;
 pub fn start(
     runtime: &NodeRuntime,
     replica: &Replica,
-    switch: &Switch,
+    config: &watch::Receiver<Arc<ActiveConfig>>,
+    auth_tokens: &AuthTokens,
     alarm_sender: Arc<dyn receivers::AlarmSender>,
 ) -> Outbox {
-    let Switch { config, auth_tokens, .. } = switch;
     let outbox = Outbox::new(replica.clone(), config.clone());
     sinks::start(runtime, &outbox, replica, config);
     webhooks::start(runtime, &outbox, replica, config, auth_tokens);

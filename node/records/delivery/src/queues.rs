@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use holdline_model::delivery::{Delivery, DeliveryChange, DeliveryCommand, List, Queue, QueueId};
 use holdline_model::{Command, Reply};
-use holdline_replica::{Replica, ReplicaError};
+use holdline_runtime::{Replica, ReplicaError};
 
 /// Reads and changes the queues.
 #[derive(Clone, Debug)]

@@ -25,6 +25,7 @@ use holdline_config::SpeechConfig;
 use holdline_http::{Client, Connections};
 use holdline_model::audio::Speech;
 use holdline_relay::protocol::{FromRelay, MAX_FRAME_BYTES, ToRelay, decode, encode};
+use holdline_runtime::NodeRuntime;
 use parking_lot::Mutex;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -41,7 +42,6 @@ use super::audio::{AudioLink, AudioTools, SoundFile, speech};
 use super::filter::filter;
 use super::runs::WorkerLink;
 use super::{Relay, RelayLink};
-use crate::runtime::NodeRuntime;
 
 /// The relay and the audio workers, as hidden commands of a binary.
 #[derive(Debug)]

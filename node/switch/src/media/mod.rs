@@ -49,15 +49,16 @@ pub use child::ChildRelay;
 pub use health::MediaHealth;
 pub use runs::WorkerLink;
 
+use holdline_runtime::NodeRuntime;
+use holdline_runtime::active_config::ActiveConfig;
+use holdline_runtime::names::KnownNames;
+use holdline_runtime::rejections::RejectionLog;
+use holdline_runtime::table::concerns_slots;
+
 use self::audio::{Audio, Planned};
 use self::reports::Reports;
 use self::sessions::{Relayed, Sessions, rank};
 use self::workers::Workers;
-use crate::active_config::ActiveConfig;
-use crate::names::KnownNames;
-use crate::rejections::RejectionLog;
-use crate::runtime::NodeRuntime;
-use crate::table::concerns_slots;
 
 /// A media relay that the node controls, and its audio workers.
 pub trait Relay: AudioTools {

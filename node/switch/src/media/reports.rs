@@ -17,13 +17,13 @@ use holdline_model::audio::{AudioReport, PlaybackId};
 use holdline_model::media::{MAX_REPORTS, MediaReport, MediaReports, Observed};
 use holdline_model::{CallId, Command, LegId, NodeId};
 use holdline_raft::RaftHandle;
+use holdline_runtime::NodeRuntime;
 use holdline_storage::StateReader;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 
 use crate::catch_up::caught_up;
-use crate::runtime::NodeRuntime;
 
 /// The reports that are not committed yet.
 #[derive(Debug, Default)]

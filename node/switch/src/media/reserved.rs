@@ -7,8 +7,7 @@ use std::ops::RangeInclusive;
 use holdline_model::NodeRecord;
 use holdline_relay::protocol::Reserved;
 use holdline_routing::{Names, Trunk, TrunkAddress, TrunkRole};
-
-use crate::peer_index::advertised_address;
+use holdline_runtime::peer_index::advertised_address;
 
 /// Returns the sockets and hosts of all members, and the SIP sockets of the document's `trunks`. `ports`
 /// are those of the relay, and `advertised` its addresses as the trunks of rows know them.

@@ -17,11 +17,11 @@ use holdline_guard::{
 use holdline_limit::{LimitPlan, LimitTable};
 use holdline_model::Name;
 use holdline_model::limit::{Allowance, Allowed, ApiRate, LimitRequest, Throttled, Tokens};
+use holdline_runtime::clock::Clock;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::Protection;
-use crate::clock::Clock;
 
 /// The leased tokens of this node.
 #[derive(Debug)]

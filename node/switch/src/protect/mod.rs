@@ -55,6 +55,8 @@ use holdline_guard::{
 };
 use holdline_model::{IdentifierKey, Name, NodeId};
 use holdline_routing::Routing;
+use holdline_runtime::active_config::ActiveConfig;
+use holdline_runtime::clock::Clock;
 use holdline_sip::digest::NonceKey;
 use holdline_sip::message::Message;
 use holdline_storage::StateReader;
@@ -63,8 +65,6 @@ use pressure::Pressure;
 use source_limiters::SourceLimiters;
 use tokio::sync::mpsc;
 use tops::TopTalkers;
-
-use crate::clock::Clock;
 
 /// This node's protection state, shared by the dispatcher, the shards and the admin API.
 #[derive(Debug)]
@@ -131,6 +131,20 @@ pub(crate) enum Triage {
 }
 
 impl Protection {
+    /// Applies a configuration version. Call this before publishing it, so that a new trunk is never treated as an
+    /// unknown source.
+    pub fn install(&self, active: &ActiveConfig) {
+        self.configure(&active.shared.protection);
+        self.install_rows(active);
+    }
+
+    /// Like [`Self::install`], if only rows have changed.
+    pub fn install_rows(&self, active: &ActiveConfig) {
+        self.allow.store(Arc::new(active.index.sources.clone()));
+        self.quotas.set_rates(active.index.rates.clone());
+        self.routing.store(Arc::clone(&active.routing));
+    }
+
     /// Returns the protection state and the receiver for the ban task. `shards` is the number of
     /// queues besides the dispatcher's.
     pub fn new(

@@ -142,7 +142,7 @@ mod tests {
     fn a_queue_that_sometimes_empties_has_no_delay() {
         let pressure = Pressure::new(1);
         let mut watch = Pressure::shard(0);
-        let start = crate::clock::Clock::start().monotonic();
+        let start = holdline_runtime::clock::Clock::start().monotonic();
         let at = |ms| start + Duration::from_millis(ms);
         watch.taken(&pressure, at(0), false);
         watch.taken(&pressure, at(30), false);
@@ -155,7 +155,7 @@ mod tests {
     fn a_standing_queue_reports_the_minimum_delay_of_the_interval() {
         let pressure = Pressure::new(1);
         let mut watch = Pressure::shard(0);
-        let start = crate::clock::Clock::start().monotonic();
+        let start = holdline_runtime::clock::Clock::start().monotonic();
         let at = |ms| start + Duration::from_millis(ms);
         watch.taken(&pressure, at(0), true);
         pressure.take();
@@ -177,7 +177,7 @@ mod tests {
     #[test]
     fn reports_the_slowest_queue_and_measures_commits_separately() {
         let pressure = Pressure::new(2);
-        let start = crate::clock::Clock::start().monotonic();
+        let start = holdline_runtime::clock::Clock::start().monotonic();
         let mut slow = Pressure::shard(1);
         let mut fast = Pressure::dispatcher();
         for watch in [&mut slow, &mut fast] {

@@ -136,7 +136,7 @@ mod tests {
     /// Runs one iteration of a shard that admits every call, and returns the method and Call-ID of each
     /// input that it handles.
     fn iterate(waiting: &mut NewInvites, now_ms: u64, inputs: Vec<ToShard>) -> Vec<String> {
-        let at = crate::clock::Clock::start().monotonic();
+        let at = holdline_runtime::clock::Clock::start().monotonic();
         let mut handled = Vec::new();
         for input in inputs {
             if let Some(input) = waiting.offer(Millis(now_ms), at, input) {

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 
 use holdline_model::rejected::RejectedCounts;
 use holdline_model::{CdrId, Millis};
+use holdline_runtime::clock::Clock;
 use holdline_stats::{
     Anomaly, Carriers, FoldProgress, Resolution, Rollup, RollupStore, Rollups, Seizure, StatsReader,
 };
@@ -15,7 +16,6 @@ use holdline_storage::{RollupTable, StateError, StateReader};
 use super::batch::StatsBatch;
 use super::expiry::ExpiryClock;
 use super::meters::StatsMeters;
-use crate::clock::Clock;
 
 /// The rollups, and the calls that were active at their last update.
 #[derive(Debug)]

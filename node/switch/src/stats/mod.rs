@@ -13,17 +13,16 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use fold::{CdrFold, DiskRollups};
 use holdline_raft::{low_priority, offload};
 use holdline_routing::TrunkRole;
+use holdline_runtime::active_config::ActiveConfig;
+use holdline_runtime::clock::Clock;
+use holdline_runtime::{NodeRuntime, ReplicaError};
 use holdline_stats::{Anomaly, Carriers, Coverage, RECENT_MS, RejectedShare, StatsReader};
 use holdline_storage::{StateError, StateReader};
 use tokio::sync::{Mutex, watch};
 use tokio_util::task::TaskTracker;
-
-use crate::active_config::ActiveConfig;
-use crate::clock::Clock;
-use crate::runtime::NodeRuntime;
-use fold::{CdrFold, DiskRollups};
 
 /// A failure to update or query the statistics.
 #[derive(Debug, thiserror::Error)]
@@ -32,6 +31,15 @@ pub enum StatsError {
     Stopping,
     #[error(transparent)]
     Unreadable(StateError),
+}
+
+impl From<StatsError> for ReplicaError {
+    fn from(error: StatsError) -> Self {
+        match error {
+            StatsError::Stopping => Self::Stopping,
+            StatsError::Unreadable(cause) => cause.into(),
+        }
+    }
 }
 
 /// Maintains and serves this node's call statistics.

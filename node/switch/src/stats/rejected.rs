@@ -16,12 +16,11 @@ use holdline_model::rejected::{
 use holdline_model::{Command, Millis, Name, NodeUp, Resolution};
 use holdline_raft::RaftHandle;
 use holdline_routing::TrunkRole;
+use holdline_runtime::NodeRuntime;
+use holdline_runtime::active_config::ActiveConfig;
+use holdline_runtime::clock::Clock;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
-
-use crate::active_config::ActiveConfig;
-use crate::clock::Clock;
-use crate::runtime::NodeRuntime;
 
 /// The counter of rejected calls that the dispatcher and the shards share.
 #[derive(Debug)]

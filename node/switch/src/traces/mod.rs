@@ -29,6 +29,9 @@ use std::time::Duration;
 use holdline_config::Config;
 use holdline_model::privacy::TraceCutoff;
 use holdline_model::{Millis, NodeId};
+use holdline_runtime::NodeRuntime;
+use holdline_runtime::active_config::ActiveConfig;
+use holdline_runtime::clock::Clock;
 use holdline_storage::StateReader;
 use holdline_storage::encryption::EncryptionKey;
 use holdline_trace::{
@@ -40,10 +43,7 @@ use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 use tokio_util::task::TaskTracker;
 
 use self::disk::RingJob;
-use crate::active_config::ActiveConfig;
-use crate::clock::Clock;
 use crate::protect::disk::DiskFill;
-use crate::runtime::NodeRuntime;
 
 /// This node's traces.
 #[derive(Debug)]

@@ -17,6 +17,7 @@ use holdline_model::{
     Aor, CallChange, CallCommand, CallId, CallIdentifier, Cause, EndReason, Epoch, Flow,
     IdentifierKind, Millis, Name, Relocation, Reply, SlotId, TransferKind,
 };
+use holdline_runtime::active_config::ActiveConfig;
 use holdline_sip::message::{Message, Method};
 use holdline_trace::{
     AdmittedCall, CallEnding, Handover, LegQuality, Observation, RecoveredCall, TraceEvent,
@@ -26,7 +27,6 @@ use holdline_trace::{
 use super::Traces;
 use super::failure_log::FailureLog;
 use super::shed_sample::ShedSample;
-use crate::active_config::ActiveConfig;
 
 /// The trace tap of one shard.
 #[derive(Debug)]

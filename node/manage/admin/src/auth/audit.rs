@@ -18,7 +18,7 @@ use holdline_api::{AuditRule, Problem};
 use holdline_control::{AuditTrail, Control};
 use holdline_model::CallId;
 use holdline_model::access::{AuditEvent, AuditKind};
-use holdline_switch::clock::Clock;
+use holdline_runtime::clock::Clock;
 
 use super::Caller;
 use crate::connection::RequestSource;

@@ -9,7 +9,7 @@ use holdline_api::kind::{HttpsRequired, Unauthorized, Unavailable};
 use holdline_api::{Problem, time};
 use holdline_control::AccessStore;
 use holdline_model::access::Sha256Hash;
-use holdline_replica::Replica;
+use holdline_runtime::Replica;
 use sha2::{Digest, Sha256};
 use subtle::ConstantTimeEq;
 

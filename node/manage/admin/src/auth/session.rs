@@ -11,7 +11,7 @@ use holdline_api::kind::Unavailable;
 use holdline_control::{AccessStore, Control};
 use holdline_model::Name;
 use holdline_model::access::{AccessCommand, AccessRole, ApiToken};
-use holdline_switch::clock::Clock;
+use holdline_runtime::clock::Clock;
 use sha2::{Digest as _, Sha256};
 
 use super::Caller;

@@ -24,7 +24,7 @@ use holdline_api::{Problem, encoded};
 use holdline_config::OidcConfig;
 use holdline_control::Control;
 use holdline_model::access::Holder;
-use holdline_switch::clock::Clock;
+use holdline_runtime::clock::Clock;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};

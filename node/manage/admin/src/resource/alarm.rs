@@ -16,7 +16,7 @@ use holdline_model::alarm::{
     Silence,
 };
 use holdline_model::{Command, Name};
-use holdline_replica::{Replica, ReplicaError};
+use holdline_runtime::{Replica, ReplicaError};
 use holdline_storage::{StateError, StateReader};
 use tokio::sync::watch;
 

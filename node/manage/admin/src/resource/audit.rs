@@ -18,7 +18,7 @@ use holdline_model::access::{
     AuditRetention,
 };
 use holdline_model::duration::format_approx_ms;
-use holdline_replica::{Replica, ReplicaError};
+use holdline_runtime::{Replica, ReplicaError};
 use holdline_storage::{ScanOrder, StateError, StateReader};
 
 use crate::dispatch::Context;

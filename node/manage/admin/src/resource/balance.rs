@@ -13,9 +13,9 @@ use holdline_api::{
 use holdline_control::Control;
 use holdline_model::balance::{Account, LedgerEntry, TopUp, TopUpNumber};
 use holdline_model::{Command, Money, Name, Rejection};
-use holdline_replica::{Replica, ReplicaError};
+use holdline_runtime::active_config::ActiveConfig;
+use holdline_runtime::{Replica, ReplicaError};
 use holdline_storage::{StateError, StateReader};
-use holdline_switch::active_config::ActiveConfig;
 use tokio::sync::watch;
 
 use crate::dispatch::Context;

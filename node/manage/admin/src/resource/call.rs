@@ -17,7 +17,7 @@ use holdline_model::program::CallError;
 use holdline_model::{
     CallCriteria, CallId, CallRecord, Cdr, LegId, Name, Phase, SearchedCall, Side,
 };
-use holdline_replica::{Page, Replica, ReplicaError};
+use holdline_runtime::{Page, Replica, ReplicaError};
 use holdline_storage::{StateError, StateReader};
 
 use super::slot::in_utc;

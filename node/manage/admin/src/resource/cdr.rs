@@ -25,7 +25,7 @@ use holdline_delivery::Cursors;
 use holdline_model::{
     CallId, Cdr, CdrCursor, CdrFilter, CdrId, CdrRange, CursorKind, HistoryKind, Name, TransferKind,
 };
-use holdline_replica::{Page, Replica, ReplicaError};
+use holdline_runtime::{Page, Replica, ReplicaError};
 use holdline_storage::{CdrQuery, CdrReadError};
 use tokio::sync::Mutex;
 use tokio::time::Instant;

@@ -10,9 +10,9 @@ use holdline_api::{
 use holdline_deck::{DateReader, DeckZone};
 use holdline_model::tenant::DEFAULT_TENANT;
 use holdline_model::{Currency, Millis, Money, Name};
-use holdline_replica::Replica;
 use holdline_routing::{RouteExplanation, TestedCall};
-use holdline_switch::active_config::ActiveConfig;
+use holdline_runtime::Replica;
+use holdline_runtime::active_config::ActiveConfig;
 use holdline_table::{
     PREVIEW_ROWS, Schema, SheetRow, Table, TableError, is_among, is_scientific, shortened,
 };

@@ -6,13 +6,13 @@ use holdline_api::kind::BadRequest;
 use holdline_api::{CdrSummaryApi, Problem, SummaryParams, SummaryView};
 use holdline_control::Control;
 use holdline_model::{Calendar, Name};
-use holdline_replica::{Replica, ReplicaError};
+use holdline_runtime::active_config::ActiveConfig;
+use holdline_runtime::{Replica, ReplicaError};
 use holdline_stats::{
     CdrDimension, CdrGroup, Coverage, MAX_SCANNED_CDRS, Resolution, Summary, SummaryError,
     SummaryQuery,
 };
 use holdline_storage::CdrQuery;
-use holdline_switch::active_config::ActiveConfig;
 use holdline_switch::stats::StatsService;
 use tokio::sync::watch;
 

@@ -13,7 +13,7 @@ use holdline_config::Watermarks;
 use holdline_control::Control;
 use holdline_model::{CdrCommand, CdrRange, ClusterId, Command, Format};
 use holdline_raft::throttled;
-use holdline_replica::{Replica, ReplicaError};
+use holdline_runtime::{Replica, ReplicaError};
 use holdline_storage::backup::CdrUpload;
 use holdline_storage::data_dir::Space;
 use holdline_storage::{CdrBatch, CdrLoadError, CheckedCdrBatch, StateReader, UnrelatedCluster};

@@ -14,7 +14,7 @@ use holdline_control::{
 };
 use holdline_model::replica_check::ReplicaCheckCommand;
 use holdline_model::{Command, Format, NodeId, NodeRecord, NodeRole, Rejection};
-use holdline_replica::{Replica, ReplicaError};
+use holdline_runtime::{Replica, ReplicaError};
 
 use crate::Caller;
 use crate::dispatch::Context;

@@ -17,9 +17,9 @@ use holdline_model::conference::{
 };
 use holdline_model::program::{CallError, Dialect, Instructions, Verb};
 use holdline_model::{Calendar, CallId, Command, Millis, Name};
-use holdline_replica::{Replica, ReplicaError};
+use holdline_runtime::active_config::ActiveConfig;
+use holdline_runtime::{Replica, ReplicaError};
 use holdline_storage::{StateError, StateReader};
-use holdline_switch::active_config::ActiveConfig;
 use holdline_twiml::twilio::parse_call_sid;
 use tokio::sync::watch;
 

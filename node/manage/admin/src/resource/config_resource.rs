@@ -21,8 +21,8 @@ use holdline_model::Name;
 use holdline_model::access::AuditEvent;
 use holdline_model::tenant::DEFAULT_TENANT;
 use holdline_model::tenant::{qualified, unqualified};
-use holdline_replica::Replica;
-use holdline_switch::active_config::ActiveConfig;
+use holdline_runtime::Replica;
+use holdline_runtime::active_config::ActiveConfig;
 use serde_json::{Map, Value};
 
 use super::call_control::validate::{ADDRESS_POLICY, is_allowed_url};

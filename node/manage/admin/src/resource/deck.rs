@@ -21,9 +21,9 @@ use holdline_deck::{
 };
 use holdline_model::Name;
 use holdline_model::deck::{KEPT_RATES, RatesId, StoredRates};
-use holdline_replica::{Replica, ReplicaError};
+use holdline_runtime::active_config::ActiveConfig;
+use holdline_runtime::{Replica, ReplicaError};
 use holdline_storage::{StateError, StateReader};
-use holdline_switch::active_config::ActiveConfig;
 use tokio::sync::watch;
 
 use super::deck_changes;

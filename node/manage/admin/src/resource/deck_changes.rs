@@ -8,8 +8,8 @@ use holdline_api::{PriceChangeView, PriceChangesView};
 use holdline_control::ImportedRates;
 use holdline_deck::{DeckRate, DialPrefix, Jurisdiction, PriceChange, RateStatus, RateTable};
 use holdline_model::{Cdr, Millis, Money, Name};
-use holdline_replica::{Replica, ReplicaError};
 use holdline_routing::Routing;
+use holdline_runtime::{Replica, ReplicaError};
 use holdline_storage::CdrQuery;
 
 const DAY_MS: u64 = 86_400_000;

@@ -10,7 +10,7 @@ use holdline_control::health::{placement, pop_loss};
 use holdline_control::{Checkup, ClusterMonitor, Control, Diagnostics, HealthMonitor};
 use holdline_model::NodeId;
 use holdline_routing::EMERGENCY_NUMBERS;
-use holdline_switch::active_config::ActiveConfig;
+use holdline_runtime::active_config::ActiveConfig;
 use tokio::sync::watch;
 
 use super::cluster::pending_upgrade;

@@ -17,7 +17,7 @@ use holdline_control::Control;
 use holdline_model::event::{Event, EventId, EventType};
 use holdline_model::stream::{EventRing, RETENTION_MS, Scope, StreamCommand, StreamInterests};
 use holdline_model::{CallId, Command};
-use holdline_replica::{Replica, ReplicaError};
+use holdline_runtime::{Replica, ReplicaError};
 use holdline_storage::{StateError, StateReader};
 use serde_json::json;
 use tokio::sync::watch;

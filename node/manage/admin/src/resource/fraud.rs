@@ -11,7 +11,7 @@ use holdline_limit::{FraudStatus, LimitTable};
 use holdline_model::limit::{Customer, CustomerCommand, SuspendedBy, Suspension};
 use holdline_model::limits::MAX_SUSPENSION_REASON_BYTES;
 use holdline_model::{Aor, Command, Name};
-use holdline_replica::Replica;
+use holdline_runtime::Replica;
 
 use super::tenant::{self, KnownTenants};
 use super::user::Users;

@@ -12,7 +12,7 @@ use holdline_config::NewConfig;
 use holdline_control::{Configuration, Control, Tenants};
 use holdline_limit::LimitTable;
 use holdline_model::{Command, Name, Rejection, ResetLimits};
-use holdline_replica::{Replica, ReplicaError};
+use holdline_runtime::{Replica, ReplicaError};
 use serde_json::Value;
 
 use crate::config_change::{ChangeRequest, section};

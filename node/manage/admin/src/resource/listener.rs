@@ -5,7 +5,7 @@ use std::sync::Arc;
 use holdline_api::{CertificateView, ListenerApi, ListenerView, PageView, Problem, time};
 use holdline_control::{Control, Listeners, NodeCertificate};
 use holdline_model::Millis;
-use holdline_switch::clock::Clock;
+use holdline_runtime::clock::Clock;
 
 use crate::dispatch::Context;
 

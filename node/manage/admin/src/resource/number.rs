@@ -25,12 +25,12 @@ use holdline_model::number::{
     NumberRange, NumberTable, NumberTarget, PageId, PhoneNumber, StagedNumbers,
 };
 use holdline_model::{Command, Name, Rejection};
-use holdline_replica::{Replica, ReplicaError};
 use holdline_routing::numbers::{
     HEADER, MAX_FILE_BYTES, NumberChange, NumberContext, NumberCounts, NumberFile, NumberPlan,
 };
+use holdline_runtime::active_config::ActiveConfig;
+use holdline_runtime::{Replica, ReplicaError};
 use holdline_storage::{StateError, StateReader};
-use holdline_switch::active_config::ActiveConfig;
 use parking_lot::Mutex;
 
 use crate::dispatch::Context;

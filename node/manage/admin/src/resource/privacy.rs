@@ -22,7 +22,7 @@ use holdline_model::event::Event;
 use holdline_model::privacy::{CdrErasure, PersonalNumber, StoredCopy};
 use holdline_model::recording::{Manifest, Subject};
 use holdline_model::{Aor, CallId, Cdr, CdrId, HistoryKind, Keyed, LocationRecord, counted};
-use holdline_replica::{Replica, ReplicaError};
+use holdline_runtime::{Replica, ReplicaError};
 use holdline_storage::CdrQuery;
 use holdline_trace::{TraceRequest, TraceSearch};
 

@@ -1,7 +1,7 @@
 //! The progress of the long request that this node is working on.
 
 use holdline_api::{Problem, ProgressApi, ProgressView};
-use holdline_replica::{Progress, ProgressStep};
+use holdline_runtime::{Progress, ProgressStep};
 
 use crate::dispatch::Context;
 

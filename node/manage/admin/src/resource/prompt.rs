@@ -17,7 +17,7 @@ use holdline_model::limits::{MAX_NAME_BYTES, STAGED_BYTES};
 use holdline_model::prompt::{MAX_FORMAT_1_PROMPT_BYTES, PromptChunk, PromptCommand, PromptRecord};
 use holdline_model::tenant::DEFAULT_TENANT;
 use holdline_model::{Command, Format, Name};
-use holdline_replica::{Replica, ReplicaError};
+use holdline_runtime::{Replica, ReplicaError};
 use holdline_switch::media::Relay;
 use sha2::{Digest as _, Sha256};
 

@@ -24,8 +24,8 @@ use holdline_model::recording::{
     Manifest, RecordingChange, RecordingCommand, RecordingId, RecordingOrder, Subject,
 };
 use holdline_model::{Calendar, Command, Millis, Name};
-use holdline_replica::Replica;
-use holdline_switch::active_config::ActiveConfig;
+use holdline_runtime::Replica;
+use holdline_runtime::active_config::ActiveConfig;
 use holdline_twiml::twilio::parse_call_sid;
 use tokio::sync::watch;
 

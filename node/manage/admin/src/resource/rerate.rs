@@ -16,8 +16,8 @@ use holdline_control::{ClusterApiError, Configuration, Control, Tenants};
 use holdline_model::access::SELFTEST_TENANT;
 use holdline_model::balance::{LedgerEntry, TopUp, TopUpNumber};
 use holdline_model::{Cdr, Currency, Millis, Money, Name, counted};
-use holdline_replica::Replica;
 use holdline_routing::Routing;
+use holdline_runtime::Replica;
 use holdline_storage::{CdrQuery, StateError, StateReader};
 
 use super::balance::{ADJUSTMENT_KEY, Balances};

@@ -16,7 +16,7 @@ use holdline_model::{
     CdrCommand, CdrCutoff, CdrId, CdrRange, CdrRetention, Command, LostCdrs, Millis, Rejection,
     counted,
 };
-use holdline_replica::{Replica, ReplicaError};
+use holdline_runtime::{Replica, ReplicaError};
 use serde_json::Value;
 
 use crate::config_change::{ChangeRequest, section};

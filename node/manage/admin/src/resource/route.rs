@@ -13,15 +13,16 @@ use holdline_model::balance::PAYMENT_REQUIRED;
 use holdline_model::{
     CallId, CallRecord, Cause, Cdr, CdrId, Cidr, ClockReading, EndReason, Flow, Name, USERS,
 };
-use holdline_replica::{Replica, ReplicaError};
 use holdline_routing::{RouteExplanation, TestedCall, TrunksView};
+use holdline_runtime::active_config::ActiveConfig;
+use holdline_runtime::names::KnownNames;
+use holdline_runtime::table::SharedTable;
+use holdline_runtime::{Replica, ReplicaError};
 use holdline_sip::digest::NonceKey;
 use holdline_sip::message::Uri;
 use holdline_storage::{CdrQuery, StateError, StateReader};
-use holdline_switch::active_config::ActiveConfig;
 use holdline_switch::directory::StateDirectory;
-use holdline_switch::names::KnownNames;
-use holdline_switch::{SharedTable, network};
+use holdline_switch::network;
 use holdline_transport::Ports;
 use holdline_transport::dns::Locator;
 use tokio::sync::watch;

@@ -14,9 +14,9 @@ use holdline_delivery::{Cursors, DeliveryState};
 use holdline_model::{
     CdrCursor, CdrFilter, CursorChange, CursorKind, CursorStart, Name, Rejection, Target, limits,
 };
-use holdline_replica::{Replica, ReplicaError};
+use holdline_runtime::active_config::ActiveConfig;
+use holdline_runtime::{Replica, ReplicaError};
 use holdline_storage::CdrQuery;
-use holdline_switch::active_config::ActiveConfig;
 use tokio::sync::watch;
 
 use super::cdr::newest_cdrs;

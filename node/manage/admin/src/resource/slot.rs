@@ -3,7 +3,7 @@
 use holdline_api::{PageView, Problem, SlotApi, SlotView};
 use holdline_control::Control;
 use holdline_model::{SlotRecord, UtcOffset};
-use holdline_replica::Replica;
+use holdline_runtime::Replica;
 
 use crate::dispatch::Context;
 

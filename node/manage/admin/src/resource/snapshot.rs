@@ -20,7 +20,7 @@ use holdline_api::{
 };
 use holdline_control::Control;
 use holdline_model::{CdrRange, ClockReading, ClusterId, counted};
-use holdline_replica::{Replica, ReplicaError};
+use holdline_runtime::{Replica, ReplicaError};
 use holdline_storage::backup::{BackupError, BackupMetadata, CdrSelection, OnGap};
 use holdline_storage::{CdrReadError, ClockFile, DataDir};
 use tokio::sync::mpsc;

@@ -9,7 +9,7 @@ use holdline_api::{
 };
 use holdline_control::{Control, LoadHistory};
 use holdline_model::Name;
-use holdline_replica::ReplicaError;
+use holdline_runtime::ReplicaError;
 use holdline_stats::{Dimension, RECENT_MS, Resolution, StatsQuery, Subject};
 use holdline_switch::stats::StatsService;
 

@@ -3,7 +3,7 @@
 use holdline_api::{PageView, Problem, SubscriptionApi, SubscriptionQuery, SubscriptionView};
 use holdline_control::Control;
 use holdline_model::{Aor, CallId, ClockReading, Name, StandaloneRecord};
-use holdline_replica::Replica;
+use holdline_runtime::Replica;
 use holdline_storage::{StateError, StateReader};
 
 use crate::dispatch::Context;

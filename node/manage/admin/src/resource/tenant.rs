@@ -26,10 +26,10 @@ use holdline_model::limit::{Capacity, Customer, Match};
 use holdline_model::number::PhoneNumber;
 use holdline_model::tenant::DEFAULT_TENANT;
 use holdline_model::{Aor, BindingBytes, Name, UserCount, UserRecord, UtcOffset};
-use holdline_replica::{Replica, ReplicaError};
+use holdline_runtime::active_config::ActiveConfig;
+use holdline_runtime::auth_tokens::AuthTokens;
+use holdline_runtime::{Replica, ReplicaError};
 use holdline_storage::{StateError, StateReader};
-use holdline_switch::active_config::ActiveConfig;
-use holdline_switch::auth_tokens::AuthTokens;
 use tokio::sync::watch;
 
 use super::balance::Balances;

@@ -13,7 +13,7 @@ use holdline_api::{
 use holdline_config::{TenantRow, TenantTable, hide_secrets};
 use holdline_control::{ConfigOutcome, Control, NewRows, TenantChange, Tenants};
 use holdline_model::Name;
-use holdline_replica::Replica;
+use holdline_runtime::Replica;
 
 use crate::Caller;
 use crate::file_import::FileImports;

@@ -14,9 +14,9 @@ use holdline_api::{
 use holdline_control::{AccessStore, ClusterApiError, Control, JoinTokens};
 use holdline_model::access::{AccessCommand, ApiToken, Sha256Hash};
 use holdline_model::{Millis, Name, limits};
-use holdline_replica::{Replica, ReplicaError};
+use holdline_runtime::clock::Clock;
+use holdline_runtime::{Replica, ReplicaError};
 use holdline_storage::{StateError, StateReader};
-use holdline_switch::clock::Clock;
 use holdline_transport::CertificateInfo;
 use sha2::{Digest as _, Sha256};
 use tokio_rustls::rustls::pki_types::CertificateDer;

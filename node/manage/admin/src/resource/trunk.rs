@@ -12,8 +12,8 @@ use holdline_api::{
 use holdline_config::{ConfigSection, TrunkConfig};
 use holdline_control::{ClusterApiError, Configuration, Control, Tenants, Trunks};
 use holdline_model::{Name, TrunkDirection};
-use holdline_replica::Replica;
-use holdline_switch::active_config::ActiveConfig;
+use holdline_runtime::Replica;
+use holdline_runtime::active_config::ActiveConfig;
 
 use super::config_resource::keys_in;
 use crate::dispatch::Context;

@@ -16,9 +16,9 @@ use holdline_model::{
     Aor, Command, Ha1, LocationRecord, Millis, Name, PutUser, Rejection, RemoveBindings,
     RemoveUser, UserCount, UserRecord, counted,
 };
-use holdline_replica::{Page, Replica, ReplicaError};
+use holdline_runtime::active_config::ActiveConfig;
+use holdline_runtime::{Page, Replica, ReplicaError};
 use holdline_sip::digest::{ha1, qualified_logins};
-use holdline_switch::active_config::ActiveConfig;
 use tokio::sync::watch;
 
 use super::tenant::{KnownTenants, users_of};

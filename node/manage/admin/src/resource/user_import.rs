@@ -15,10 +15,10 @@ use holdline_model::limits::MAX_USERS;
 use holdline_model::tenant::DEFAULT_TENANT;
 use holdline_model::user_import::{ImportedUser, MAX_CHUNK_USERS, UserChunk};
 use holdline_model::{Format, Millis, Name, UserCount, UserRecord, counted};
-use holdline_replica::{Replica, ReplicaError};
+use holdline_runtime::active_config::ActiveConfig;
+use holdline_runtime::{Replica, ReplicaError};
 use holdline_sip::digest::Algorithm;
 use holdline_storage::{StateError, StateReader};
-use holdline_switch::active_config::ActiveConfig;
 use holdline_table::PREVIEW_ROWS;
 
 use super::tenant::KnownTenants;

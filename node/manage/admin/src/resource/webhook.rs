@@ -19,10 +19,10 @@ use holdline_model::Name;
 use holdline_model::counted;
 use holdline_model::delivery::{DeliveryChange, List, Queue, QueueId};
 use holdline_model::tenant::{qualified, unqualified};
-use holdline_replica::Replica;
+use holdline_runtime::Replica;
+use holdline_runtime::active_config::ActiveConfig;
+use holdline_runtime::clock::Clock;
 use holdline_storage::{StateError, StateReader};
-use holdline_switch::active_config::ActiveConfig;
-use holdline_switch::clock::Clock;
 
 use crate::dispatch::Context;
 use crate::listing::{Search, invalid_cursor, names_in};

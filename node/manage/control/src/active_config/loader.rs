@@ -10,11 +10,11 @@ use std::sync::Arc;
 
 use holdline_config::{CallApiConfig, Config, SecretCipher, SharedConfig, TenantTable};
 use holdline_model::Name;
+use holdline_runtime::active_config::{ActiveConfig, CallApiOptions, NodeProblem, Resource};
+use holdline_runtime::peer_index::PeerIndex;
+use holdline_runtime::rate_cache::{DeckTables, RateCache, rated_routing};
 use holdline_stir::Stir;
 use holdline_storage::StateReader;
-use holdline_switch::active_config::{ActiveConfig, CallApiOptions, NodeProblem, Resource};
-use holdline_switch::peer_index::PeerIndex;
-use holdline_switch::rate_cache::{DeckTables, RateCache, rated_routing};
 use holdline_transport::{Tls, TlsFiles, read_authorities};
 use tracing::{error, info, warn};
 

@@ -12,8 +12,8 @@ use std::thread;
 use holdline_config::{SecretCipher, SharedConfig, TenantRow};
 use holdline_model::Name;
 use holdline_model::tenant::TenantRecord;
+use holdline_runtime::active_config::ActiveConfig;
 use holdline_storage::{StateError, StateReader};
-use holdline_switch::active_config::ActiveConfig;
 use tracing::error;
 
 /// The rows that may differ from the active ones.

@@ -9,9 +9,9 @@ use holdline_config::AlarmsConfig;
 use holdline_model::alarm::Finding;
 use holdline_model::{Millis, Name, Target, counted};
 use holdline_routing::{TrunkRole, TrunkState};
+use holdline_runtime::active_config::ActiveConfig;
 use holdline_stats::{Anomaly, Dimension, OTHER, Ratio, RejectedShare};
 use holdline_switch::Switch;
-use holdline_switch::active_config::ActiveConfig;
 
 use crate::health::alerts::AlertReport;
 use crate::health::{self, AlarmKind};

@@ -15,7 +15,7 @@ mod tests;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use holdline_switch::runtime::NodeRuntime;
+use holdline_runtime::NodeRuntime;
 use holdline_transport::Tls;
 
 use self::reporter::Reporter;

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use futures::future::join;
 use holdline_model::Command;
 use holdline_model::alarm::{Alarm, AlarmCommand, AlarmKey, AlarmReview, AlarmTable, Finding};
-use holdline_replica::{Replica, ReplicaError};
+use holdline_runtime::active_config::ActiveConfig;
+use holdline_runtime::{Replica, ReplicaError};
 use holdline_storage::StateError;
-use holdline_switch::active_config::ActiveConfig;
 use tokio::sync::watch;
 use tracing::{info, warn};
 

@@ -14,16 +14,14 @@ use std::time::Duration;
 use holdline_model::access::{AccessCommand, AuditChain, AuditEvent, AuditKind, AuditLog, Usage};
 use holdline_model::{Command, NodeId, Reply};
 use holdline_raft::{RaftHandle, offload};
-use holdline_replica::ReplicaError;
+use holdline_runtime::clock::Clock;
+use holdline_runtime::{NodeRuntime, ReplicaError};
 use holdline_storage::{AuditSpool, StateError};
-use holdline_switch::clock::Clock;
-use holdline_switch::runtime::NodeRuntime;
 use parking_lot::Mutex;
+use repeats::AuditRepeats;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tokio_util::task::TaskTracker;
-
-use repeats::AuditRepeats;
 
 /// The spool of audit events and the task that commits them.
 #[derive(Debug)]

@@ -16,9 +16,9 @@ use holdline_model::deck::RatesId;
 use holdline_model::{
     Command, ConfigVersion, ConfirmConfig, NodeId, Rejection, SetConfig, UtcOffset,
 };
-use holdline_replica::{Replica, ReplicaError};
 use holdline_routing::Routing;
-use holdline_switch::active_config::{ActiveConfig, wait_for_version, wait_until};
+use holdline_runtime::active_config::{ActiveConfig, wait_for_version, wait_until};
+use holdline_runtime::{Replica, ReplicaError};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 

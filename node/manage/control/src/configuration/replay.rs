@@ -7,8 +7,8 @@ use std::sync::Arc;
 use holdline_api::{CallMoveView, ReroutedView};
 use holdline_model::access::SELFTEST_TENANT;
 use holdline_model::{Cdr, Millis, USERS};
-use holdline_replica::Replica;
 use holdline_routing::{Destination, Routing};
+use holdline_runtime::Replica;
 use holdline_storage::{CdrQuery, CdrReadError, StateReader};
 
 use crate::plan::ConfigOutcome;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use holdline_config::{Config, ConfigPlan, PlanError};
 use holdline_raft::offload;
-use holdline_switch::active_config::ActiveConfig;
+use holdline_runtime::active_config::ActiveConfig;
 use tokio::sync::watch;
 use tokio_util::task::TaskTracker;
 

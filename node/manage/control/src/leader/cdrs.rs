@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use holdline_model::{CdrCommand, Command};
 use holdline_raft::{RaftHandle, low_priority, offload, throttled};
+use holdline_runtime::clock::Clock;
 use holdline_storage::{IndexState, StateError, StateReader};
-use holdline_switch::clock::Clock;
 use tokio_util::task::TaskTracker;
 use tracing::{error, warn};
 

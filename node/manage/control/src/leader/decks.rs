@@ -3,8 +3,8 @@
 use holdline_deck::RateTable;
 use holdline_model::Command;
 use holdline_model::deck::{DeckCommand, RatesChunk, StoredRates};
+use holdline_runtime::rate_cache::stored_rates;
 use holdline_storage::StateError;
-use holdline_switch::rate_cache::stored_rates;
 use tracing::warn;
 
 use super::LeaderLoop;

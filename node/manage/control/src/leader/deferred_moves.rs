@@ -242,7 +242,7 @@ mod tests {
 
     #[test]
     fn checks_periodically_until_the_maximum_delay_has_passed() {
-        let begin = holdline_switch::clock::Clock::start().monotonic();
+        let begin = holdline_runtime::clock::Clock::start().monotonic();
         let mut deferred = DeferredMoves::default();
         let limits = Limits { setups: Duration::from_secs(1), streams: Duration::from_secs(9) };
         let mut at = |ms| {
@@ -285,7 +285,7 @@ mod tests {
     /// Returns a function that runs one iteration for a slot whose preferred owner is node 1. It
     /// takes the time in milliseconds, the slot's owner, and node 1's presence and drain flag.
     fn iterations() -> impl FnMut(u64, u64, Presence, bool) -> Vec<Option<Deferral>> {
-        let begin = holdline_switch::clock::Clock::start().monotonic();
+        let begin = holdline_runtime::clock::Clock::start().monotonic();
         let mut deferred = DeferredMoves::default();
         move |ms: u64, owner: u64, verdict: Presence, draining: bool| {
             let slots = [SlotRecord {

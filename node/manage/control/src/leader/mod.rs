@@ -51,9 +51,9 @@ use holdline_model::{
     Reply, SetFormat, SlotId, SlotMove, SlotRecord, SweepBindings, TransferSlots,
 };
 use holdline_raft::{Fence, Liveness, NodeContact, ProposeError, RaftHandle, RaftStatus};
+use holdline_runtime::active_config::ActiveConfig;
+use holdline_runtime::clock::Clock;
 use holdline_storage::StateReader;
-use holdline_switch::active_config::ActiveConfig;
-use holdline_switch::clock::Clock;
 use tokio::sync::watch;
 use tokio_util::task::TaskTracker;
 use tracing::{info, warn};

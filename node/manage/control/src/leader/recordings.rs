@@ -18,9 +18,9 @@ use holdline_model::recording::{
 };
 use holdline_model::{ClockReading, Command, Keyed, Name};
 use holdline_recording::Recordings;
-use holdline_replica::{Replica, ReplicaError};
+use holdline_runtime::active_config::ActiveConfig;
+use holdline_runtime::{Replica, ReplicaError};
 use holdline_storage::{StateError, StateReader};
-use holdline_switch::active_config::ActiveConfig;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep};

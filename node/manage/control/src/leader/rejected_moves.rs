@@ -47,7 +47,7 @@ mod tests {
     fn reports_a_rejection_only_while_it_persists() {
         let (publish, reason) = watch::channel(None);
         let mut rejected = RejectedMoves::new(publish);
-        let begin = holdline_switch::clock::Clock::start().monotonic();
+        let begin = holdline_runtime::clock::Clock::start().monotonic();
         let rejection = Rejection::UnknownSlot { slot: SlotId(7) };
         let mut at = |ms, rejection| {
             rejected.follow(begin + Duration::from_millis(ms), rejection);

@@ -9,7 +9,7 @@ use std::time::Duration;
 use holdline_cluster::forward::Forwarder;
 use holdline_model::replica_check::{ReplicaCheck, ReplicaCheckCommand, ReplicaChecks};
 use holdline_model::{Command, Millis, NodeId};
-use holdline_replica::Replica;
+use holdline_runtime::Replica;
 use holdline_storage::tables::{DigestProgress, StateDigest};
 use tokio::time::sleep;
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use holdline_cluster::gossip::{ClusterView, NodeTexts};
 use holdline_model::{Name, NodeId, SlotRecord};
 use holdline_raft::{Member, RaftStatus, Role};
-use holdline_replica::{Replica, ReplicaError};
+use holdline_runtime::{Replica, ReplicaError};
 use tokio::sync::watch;
 
 use super::member_changes::MemberChanges;

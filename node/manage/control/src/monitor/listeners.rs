@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use holdline_model::{Listener, NodeId, Transport};
-use holdline_switch::SharedTable;
-use holdline_switch::active_config::ActiveConfig;
+use holdline_runtime::active_config::ActiveConfig;
+use holdline_runtime::table::SharedTable;
 use holdline_transport::{Ports, Streams, Tls};
 use tokio::sync::watch;
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 use holdline_api::{LoadPointView, NodeLoadView, NodeSeriesView, time};
 use holdline_cluster::gossip::{ClusterView, NodeLoad};
 use holdline_model::{Millis, NodeId, Resolution};
-use holdline_switch::clock::Clock;
+use holdline_runtime::clock::Clock;
 use holdline_switch::protect::Protection;
 use holdline_telemetry::{cgroup, process};
 use parking_lot::Mutex;

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use holdline_cluster::gossip::ClusterView;
 use holdline_model::{Millis, NodeId, NodeRecord};
 use holdline_raft::{Contacts, Impairment, Liveness};
-use holdline_replica::Replica;
+use holdline_runtime::Replica;
 use tokio::sync::watch;
 
 use crate::status::LostMessages;
@@ -144,7 +144,7 @@ mod tests {
 
     #[test]
     fn distinguishes_blocked_traffic_from_a_node_that_is_down() {
-        let begin = holdline_switch::clock::Clock::start().monotonic();
+        let begin = holdline_runtime::clock::Clock::start().monotonic();
         let now = begin + Duration::from_secs(100);
         let found = |responded_ago: u64, gossips: bool, up_for_ms: u64| {
             let live = gossips.then(|| (OTHER, member())).into_iter().collect();

@@ -27,9 +27,9 @@ use holdline_model::deck::RatesId;
 use holdline_model::limits::RETENTION_GRACE_MS;
 use holdline_model::tenant::DEFAULT_TENANT;
 use holdline_model::{CdrCutoff, Millis, Name, NodeId, SetConfig, counted};
+use holdline_runtime::active_config::ActiveConfig;
+use holdline_runtime::clock::Clock;
 use holdline_storage::StateReader;
-use holdline_switch::active_config::ActiveConfig;
-use holdline_switch::clock::Clock;
 
 pub(crate) use self::rows::{Tables, changed_rows, conflict};
 pub(crate) use self::tenant_effects::{Scope, bounded};

@@ -8,7 +8,7 @@ use holdline_config::{
 };
 use holdline_model::Name;
 use holdline_routing::Routing;
-use holdline_switch::active_config::{ActiveConfig, MAX_PROBED_ROW_TRUNKS};
+use holdline_runtime::active_config::{ActiveConfig, MAX_PROBED_ROW_TRUNKS};
 
 use super::bounded;
 use crate::error::ClusterApiError;

@@ -11,15 +11,14 @@ use holdline_config::{
     ConfigEdit, ConfigError, ConfigSection, EditError, ParsedRow, PlanError, SecretCipher,
     SharedConfig, TenantRow, TenantTable,
 };
+use holdline_model::tenant::MAX_TENANTS;
 use holdline_model::tenant::{
     MAX_CHUNK_BYTES, MAX_EDITS, MAX_ROW_BYTES, TenantEdit, TenantRecord, TenantTerms,
 };
 use holdline_model::{Name, counted};
-use holdline_switch::active_config::ActiveConfig;
+use holdline_runtime::Progress;
+use holdline_runtime::active_config::ActiveConfig;
 use parking_lot::Mutex;
-
-use holdline_model::tenant::MAX_TENANTS;
-use holdline_replica::Progress;
 
 use super::{NewRows, TenantChange};
 use crate::active_config::requirements::NodeSetup;

@@ -14,9 +14,9 @@ use holdline_config::{Config, ConfigEdit};
 use holdline_model::access::AccessRole;
 use holdline_model::tenant::{TenantBasis, TenantCommand, TenantEdit};
 use holdline_model::{Command, Name, Rejection};
-use holdline_replica::{Replica, ReplicaError};
+use holdline_runtime::active_config::{ActiveConfig, wait_for_revision, wait_for_version};
+use holdline_runtime::{Replica, ReplicaError};
 use holdline_storage::StateReader;
-use holdline_switch::active_config::{ActiveConfig, wait_for_revision, wait_for_version};
 use tokio::sync::{Mutex, MutexGuard, watch};
 use tokio::time::{Instant, sleep, timeout};
 

@@ -8,8 +8,8 @@ use async_trait::async_trait;
 use holdline_config::{AlarmReceiver, ReceiverFormat};
 use holdline_model::alarm::{Alarm, AlarmCommand, AlarmEvent, AlarmScope, AlarmTable};
 use holdline_model::{Command, Millis};
-use holdline_replica::Replica;
-use holdline_switch::active_config::ActiveConfig;
+use holdline_runtime::Replica;
+use holdline_runtime::active_config::ActiveConfig;
 use tokio::sync::watch;
 use tracing::warn;
 

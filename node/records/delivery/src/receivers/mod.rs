@@ -12,9 +12,8 @@ use std::sync::Arc;
 use holdline_config::AlarmReceiver;
 use holdline_model::Name;
 use holdline_model::alarm::AlarmScope;
-use holdline_replica::Replica;
-use holdline_switch::active_config::ActiveConfig;
-use holdline_switch::runtime::NodeRuntime;
+use holdline_runtime::active_config::ActiveConfig;
+use holdline_runtime::{NodeRuntime, Replica};
 use tokio::sync::watch;
 
 use self::feed::ReceiverFeed;

@@ -19,9 +19,9 @@ use holdline_model::privacy::without_numbers;
 use holdline_model::{
     Cdr, CdrCursor, CdrId, CdrRange, CursorChange, PlannedBatch, RejectedCdr, Rejection,
 };
-use holdline_replica::{Replica, ReplicaError};
+use holdline_runtime::active_config::ActiveConfig;
+use holdline_runtime::{Replica, ReplicaError};
 use holdline_storage::{CdrQuery, CdrReadError, StateReader};
-use holdline_switch::active_config::ActiveConfig;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tracing::warn;

@@ -16,9 +16,8 @@ use std::time::Duration;
 
 use holdline_config::SinkConfig;
 use holdline_model::{CursorKind, Name};
-use holdline_replica::Replica;
-use holdline_switch::active_config::ActiveConfig;
-use holdline_switch::runtime::NodeRuntime;
+use holdline_runtime::active_config::ActiveConfig;
+use holdline_runtime::{NodeRuntime, Replica};
 use tokio::sync::watch;
 
 use self::feed::SinkFeed;

@@ -16,11 +16,11 @@ use holdline_model::delivery::{Callback, Delivery, DeliveryChange, Extent, List,
 use holdline_model::event::{CallEvent, Event};
 use holdline_model::program::{CallEventKind, Dialect};
 use holdline_model::{Millis, Name};
-use holdline_replica::{Replica, ReplicaError};
-use holdline_switch::active_config::ActiveConfig;
-use holdline_switch::applications::{http_request, signed_json};
-use holdline_switch::auth_tokens::AuthTokens;
-use holdline_switch::clock::Clock;
+use holdline_runtime::active_config::ActiveConfig;
+use holdline_runtime::applications::{http_request, signed_json};
+use holdline_runtime::auth_tokens::AuthTokens;
+use holdline_runtime::clock::Clock;
+use holdline_runtime::{Replica, ReplicaError};
 use holdline_twiml::twilio::{self, CallFields};
 use tokio::sync::{Mutex, Semaphore, watch};
 use tokio::time::Instant;

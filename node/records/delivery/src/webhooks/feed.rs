@@ -17,7 +17,7 @@ use futures::{FutureExt as _, StreamExt as _};
 use holdline_model::delivery::{Delivery, Extent, MAX_ERROR_BYTES, MAX_PER_COMMAND, QueueId};
 use holdline_model::event::{Event, EventBody};
 use holdline_model::hash::{fnv1a, mix};
-use holdline_replica::ReplicaError;
+use holdline_runtime::ReplicaError;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until};
 use tracing::{info, warn};

@@ -9,8 +9,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdline_model::delivery::{DeliveryChange, MAX_PER_COMMAND, Queue, QueueId};
-use holdline_replica::Replica;
-use holdline_switch::active_config::ActiveConfig;
+use holdline_runtime::Replica;
+use holdline_runtime::active_config::ActiveConfig;
 use tokio::sync::watch;
 use tracing::warn;
 

@@ -19,10 +19,9 @@ use std::sync::{Arc, Weak};
 use holdline_config::WebhookConfig;
 use holdline_model::delivery::QueueId;
 use holdline_raft::{Action, AppliedEffect};
-use holdline_replica::Replica;
-use holdline_switch::active_config::ActiveConfig;
-use holdline_switch::auth_tokens::AuthTokens;
-use holdline_switch::runtime::NodeRuntime;
+use holdline_runtime::active_config::ActiveConfig;
+use holdline_runtime::auth_tokens::AuthTokens;
+use holdline_runtime::{NodeRuntime, Replica};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 

@@ -11,8 +11,8 @@ use std::time::Duration;
 
 use holdline_config::WebhookConfig;
 use holdline_model::delivery::QueueId;
-use holdline_replica::ReplicaError;
-use holdline_switch::active_config::ActiveConfig;
+use holdline_runtime::ReplicaError;
+use holdline_runtime::active_config::ActiveConfig;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep};

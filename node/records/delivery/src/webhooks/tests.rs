@@ -9,7 +9,7 @@ use holdline_model::delivery::{Callback, Delivery, Extent, MAX_PER_COMMAND, Queu
 use holdline_model::event::{CallEnd, CallEvent, Event, EventBody, EventId};
 use holdline_model::program::{CallEventKind, CallStatus, Dialect, Endpoint, HttpMethod, Origin};
 use holdline_model::{CallId, Millis, Name, SlotId};
-use holdline_replica::ReplicaError;
+use holdline_runtime::ReplicaError;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, timeout};

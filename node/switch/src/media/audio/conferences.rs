@@ -13,6 +13,8 @@ use holdline_cluster::forward::Forwarder;
 use holdline_model::conference::{ActiveConference, Conference, ConferenceId, MixPlan};
 use holdline_model::recording::{Channels, RecordingId};
 use holdline_model::{CallId, NodeId, SlotId};
+use holdline_runtime::NodeRuntime;
+use holdline_runtime::rejections::RejectionLog;
 use holdline_storage::{StateError, StateReader};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc};
@@ -23,8 +25,6 @@ use super::pool::{Pool, Share};
 use super::recorder::Sink;
 use super::router::{Local, Outbox, Router};
 use super::worker::{Mailboxes, Services};
-use crate::rejections::RejectionLog;
-use crate::runtime::NodeRuntime;
 
 /// The supervisor's messages for the tasks. Only the latest state of each thing is kept, so none is dropped.
 #[derive(Debug, Default)]

@@ -8,13 +8,13 @@ use holdline_http::{Client, Connections, Cookies, Error, Target};
 use holdline_model::audio::{Playback, RepeatedSound, Sound};
 use holdline_model::program::{Endpoint, HttpMethod, MAX_DOCUMENT_BYTES};
 use holdline_model::{CallId, Name};
+use holdline_runtime::active_config::ActiveConfig;
+use holdline_runtime::applications::{address_of, http_request};
+use holdline_runtime::auth_tokens::AuthTokens;
 use holdline_twiml::twilio;
 use tokio::sync::watch;
 
 use super::sounds::Sounds;
-use crate::active_config::ActiveConfig;
-use crate::applications::{address_of, http_request};
-use crate::auth_tokens::AuthTokens;
 
 #[derive(Clone)]
 pub(super) struct Documents {

@@ -6,10 +6,10 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use holdline_raft::RaftHandle;
+use holdline_runtime::NodeRuntime;
 use tokio::time::sleep;
 
 use crate::catch_up::caught_up;
-use crate::runtime::NodeRuntime;
 
 pub(super) struct Isolation {
     runtime: NodeRuntime,

@@ -58,6 +58,10 @@ use tokio::time::Instant;
 pub use self::health::AudioHealth;
 pub(crate) use self::recorder::Recorder;
 
+use holdline_runtime::NodeRuntime;
+use holdline_runtime::active_config::ActiveConfig;
+use holdline_runtime::auth_tokens::AuthTokens;
+
 use self::call::Assignment;
 use self::conferences::{Conferences, RouterTask};
 use self::isolation::Isolation;
@@ -68,9 +72,6 @@ use self::stream::Connector;
 use self::worker::{MAX_FRAMES, Mailbox, Mailboxes, Services, Update};
 use super::reports::Reports;
 use super::runs::WorkerLink;
-use crate::active_config::ActiveConfig;
-use crate::auth_tokens::AuthTokens;
-use crate::runtime::NodeRuntime;
 
 /// The processes and servers that a node's audio depends on. The simulation replaces them. Each
 /// future must end by a deadline.

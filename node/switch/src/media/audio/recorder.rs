@@ -20,6 +20,10 @@ use holdline_model::recording::{
 use holdline_model::{Command, Millis, Name, NodeId};
 use holdline_raft::{RaftHandle, offload};
 use holdline_recording::{Recordings, Tape};
+use holdline_runtime::NodeRuntime;
+use holdline_runtime::active_config::ActiveConfig;
+use holdline_runtime::clock::Clock;
+use holdline_runtime::rejections::RejectionLog;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot, watch};
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
@@ -27,11 +31,7 @@ use tracing::warn;
 
 use super::pool::Pool;
 use super::spool::{Buffered, Horizon, Spool, claim};
-use crate::active_config::ActiveConfig;
 use crate::catch_up::caught_up;
-use crate::clock::Clock;
-use crate::rejections::RejectionLog;
-use crate::runtime::NodeRuntime;
 
 /// The handle of the writer's task.
 #[derive(Debug)]

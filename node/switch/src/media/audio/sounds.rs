@@ -22,6 +22,10 @@ use holdline_model::tenant::DEFAULT_TENANT;
 use holdline_model::{Command, Name};
 use holdline_raft::RaftHandle;
 use holdline_recording::Recordings;
+use holdline_runtime::NodeRuntime;
+use holdline_runtime::active_config::ActiveConfig;
+use holdline_runtime::applications::address_of;
+use holdline_runtime::rejections::RejectionLog;
 use holdline_storage::{StateError, StateReader};
 use parking_lot::Mutex;
 use tokio::sync::{oneshot, watch};
@@ -31,10 +35,6 @@ use tracing::warn;
 use super::pool::{Pool, Share};
 use super::queue::{LINEAR_BYTES_PER_MS, PIECE_MS};
 use super::{AudioHealth, AudioTools};
-use crate::active_config::ActiveConfig;
-use crate::applications::address_of;
-use crate::rejections::RejectionLog;
-use crate::runtime::NodeRuntime;
 
 /// Audio of a whole number of milliseconds, and of at least [`MIN_CLIP_MS`].
 #[derive(Clone, Debug)]

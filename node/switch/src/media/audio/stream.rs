@@ -18,6 +18,8 @@ use holdline_model::CallId;
 use holdline_model::audio::{Stream, Tracks};
 use holdline_model::media::Digit;
 use holdline_model::program::{Endpoint, HttpMethod};
+use holdline_runtime::active_config::ActiveConfig;
+use holdline_runtime::auth_tokens::AuthTokens;
 use holdline_twiml::twilio;
 use rustls::pki_types::ServerName;
 use serde::Deserialize;
@@ -37,8 +39,6 @@ use tokio_tungstenite::{WebSocketStream, client_async_with_config};
 use self::metered::Metered;
 use super::call::STALLED;
 use super::queue::{Cue, FromSource, MULAW_BYTES_PER_MS, PIECE_MS, Piece, SourceSender, ToSource};
-use crate::active_config::ActiveConfig;
-use crate::auth_tokens::AuthTokens;
 
 mod metered;
 

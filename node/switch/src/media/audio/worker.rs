@@ -14,6 +14,8 @@ use holdline_audio::protocol::{FromAudio, MixerSettings, ToAudio};
 use holdline_model::audio::Pressed;
 use holdline_model::conference::ConferenceId;
 use holdline_model::{CallId, Name};
+use holdline_runtime::NodeRuntime;
+use holdline_runtime::rejections::RejectionLog;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc};
 use tokio::time::{Instant, MissedTickBehavior, interval};
@@ -30,8 +32,6 @@ use super::taps::Taps;
 use super::{AudioHealth, AudioTools, playback};
 use crate::media::reports::Reports;
 use crate::media::runs::Runs;
-use crate::rejections::RejectionLog;
-use crate::runtime::NodeRuntime;
 
 /// What the tasks of all workers share.
 pub(super) struct Services {

@@ -12,7 +12,7 @@ use holdline_model::program::{
     Application, CallEventKind, Destination, DialVerb, Dialect, Endpoint, FETCH_TIMEOUT,
     Instructions, MAX_METADATA_BYTES, MAX_PENDING_DIGITS, StatusCallback, Verb,
 };
-use holdline_switch::active_config::ActiveConfig;
+use holdline_runtime::active_config::ActiveConfig;
 use serde_json::Value;
 
 pub(crate) use self::audio::{

@@ -10,7 +10,7 @@ use holdline_model::tenant::{
     MAX_EDITS, TenantBasis, TenantCommand, TenantEdit, TenantRecord, TenantTerms,
 };
 use holdline_routing::NoNames;
-use holdline_switch::active_config::MAX_PROBED_ROW_TRUNKS;
+use holdline_runtime::active_config::MAX_PROBED_ROW_TRUNKS;
 use holdline_transport::{KnownPeers as _, TrustedSources as _};
 
 use super::super::rows::{Remerge, StaleRows};

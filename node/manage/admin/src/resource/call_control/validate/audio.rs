@@ -10,7 +10,7 @@ use holdline_model::conference::{
 };
 use holdline_model::program::Endpoint;
 use holdline_model::recording::{RecordingCallback, RecordingSettings, RecordingStatus};
-use holdline_switch::active_config::ActiveConfig;
+use holdline_runtime::active_config::ActiveConfig;
 
 use super::{ADDRESS_POLICY, Validated, endpoint, is_allowed_url, needs};
 use crate::call_error::invalid;

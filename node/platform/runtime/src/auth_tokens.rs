@@ -12,7 +12,7 @@ use holdline_raft::{RaftHandle, offload};
 use holdline_storage::StateError;
 use tokio_util::task::TaskTracker;
 
-use crate::runtime::NodeRuntime;
+use crate::{NodeRuntime, ReplicaError};
 
 /// Reads, creates and rotates auth tokens. Clones are cheap.
 #[derive(Clone, Debug)]
@@ -35,7 +35,7 @@ pub enum AuthTokenError {
 }
 
 impl AuthTokens {
-    pub(crate) fn new(runtime: &NodeRuntime, raft: RaftHandle) -> Self {
+    pub fn new(runtime: &NodeRuntime, raft: RaftHandle) -> Self {
         let cipher = SecretCipher::new(&runtime.config.cluster.key);
         Self { raft, cipher, tasks: runtime.tasks.clone() }
     }
@@ -90,3 +90,14 @@ fn unavailable(cause: impl std::fmt::Display) -> AuthTokenError {
 
 /// How long this node may take to apply the entry that stores a token.
 const CATCH_UP: Duration = Duration::from_secs(3);
+
+impl From<AuthTokenError> for ReplicaError {
+    fn from(error: AuthTokenError) -> Self {
+        match error {
+            AuthTokenError::Unavailable(_) => Self::Undecided,
+            AuthTokenError::State(_) | AuthTokenError::Undecryptable(_) => {
+                Self::Unreadable(Box::new(error))
+            }
+        }
+    }
+}

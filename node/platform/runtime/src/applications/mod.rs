@@ -49,11 +49,11 @@ pub trait SimulatedApplication: Debug + Send + Sync {
 
 /// The outcome of a [`Fetch`].
 #[derive(Debug)]
-pub(crate) struct Fetched {
+pub struct Fetched {
     /// The document, or why the last endpoint has returned none.
-    pub(crate) result: Result<Document, String>,
+    pub result: Result<Document, String>,
     /// The outcome of each request with its time, for the call's trace.
-    pub(crate) steps: Vec<(Millis, String)>,
+    pub steps: Vec<(Millis, String)>,
 }
 
 #[derive(Debug)]
@@ -82,7 +82,7 @@ enum Failure {
 }
 
 impl Applications {
-    pub(crate) fn new(
+    pub fn new(
         config: watch::Receiver<Arc<ActiveConfig>>,
         clock: Clock,
         tokens: AuthTokens,
@@ -112,7 +112,7 @@ impl Applications {
     }
 
     /// Requests an application's endpoint, and its fallback if that fails.
-    pub(crate) async fn fetch(&self, fetch: &Fetch) -> Fetched {
+    pub async fn fetch(&self, fetch: &Fetch) -> Fetched {
         if let Some(application) = &self.simulated {
             let verbs = application.respond(fetch).await;
             return Fetched { result: Ok(verbs.into()), steps: Vec::new() };
@@ -352,7 +352,7 @@ fn without_credentials(url: &str) -> String {
 }
 
 /// Names a file for those who may not know its URL: by its origin and the last segment of its path.
-pub(crate) fn address_of(url: &str) -> String {
+pub fn address_of(url: &str) -> String {
     let (directory, file) = path_of(url).rsplit_once('/').unwrap_or_default();
     format!("{}{}/{file}", url_origin(url), if directory.is_empty() { "" } else { "/..." })
 }

@@ -57,7 +57,7 @@ pub fn capabilities(listeners: &[Listener]) -> LocateCapabilities {
 ///
 /// `looked_up` is set after the first round of lookups, whatever their outcome, and stays set:
 /// otherwise adding a trunk would make all nodes unready at once.
-pub(crate) async fn follow(
+pub async fn follow(
     locator: Locator,
     config: watch::Receiver<Arc<ActiveConfig>>,
     looked_up: Arc<AtomicBool>,

@@ -11,7 +11,7 @@ use holdline_model::Millis;
 
 /// The rejections that were logged recently. `P` identifies a peer.
 #[derive(Debug)]
-pub(crate) struct RejectionLog<P = IpAddr> {
+pub struct RejectionLog<P = IpAddr> {
     /// When each sender and reason was last logged.
     logged: HashMap<(P, &'static str), Millis>,
     all: Meter,
@@ -25,7 +25,7 @@ impl<P> Default for RejectionLog<P> {
 
 impl<P: Eq + Hash> RejectionLog<P> {
     /// Returns whether a rejection should be logged.
-    pub(crate) fn may_log(&mut self, now: Millis, from: P, reason: &'static str) -> bool {
+    pub fn may_log(&mut self, now: Millis, from: P, reason: &'static str) -> bool {
         let key = (from, reason);
         let is_recent = |at: &Millis| now.since(*at) < REPEAT_INTERVAL_MS;
         if self.logged.get(&key).is_some_and(is_recent) {

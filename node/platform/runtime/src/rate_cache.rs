@@ -6,11 +6,13 @@ use std::sync::{Arc, Weak};
 
 use holdline_config::{DeckConfig, SharedConfig};
 use holdline_deck::{CorruptRates, Markup, RateTable, rates_id};
-use holdline_model::Name;
 use holdline_model::deck::{CHUNK_BYTES, MAX_STORED_RATES, RatesChunk, RatesId, StoredRates};
+use holdline_model::{Name, Rejection};
 use holdline_routing::{InboundDecks, RateDeck, Routing, SellDeck, SellTerms};
 use holdline_storage::{StateError, StateReader};
 use parking_lot::Mutex;
+
+use crate::ReplicaError;
 
 /// Loads rate tables from the replicated state. Loading blocks.
 #[derive(Debug)]
@@ -190,3 +192,15 @@ pub fn stored_rates(state: &StateReader) -> Result<Vec<StoredRates>, StateError>
 /// The number of concurrent configuration versions that may be committed between a pin and the
 /// version that uses it.
 const MAX_PIN_AGE_VERSIONS: u64 = 8;
+
+impl From<RatesError> for ReplicaError {
+    /// A corrupt rate table counts as not stored.
+    fn from(error: RatesError) -> Self {
+        match error {
+            RatesError::Missing(id) | RatesError::Corrupt(id, _) => {
+                Self::Rejected(Rejection::UnknownRates(id))
+            }
+            RatesError::State(error) => error.into(),
+        }
+    }
+}

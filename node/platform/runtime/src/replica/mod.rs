@@ -16,9 +16,10 @@ use holdline_cluster::forward::Forwarder;
 use holdline_model::{Command, Keyed, NodeId};
 use holdline_raft::{RaftHandle, low_priority, offload};
 use holdline_storage::StateReader;
-use holdline_switch::clock::Clock;
-use holdline_switch::runtime::NodeRuntime;
 use tokio_util::task::TaskTracker;
+
+use crate::NodeRuntime;
+use crate::clock::Clock;
 
 pub use cdrs::SearchCdrs;
 pub use error::ReplicaError;

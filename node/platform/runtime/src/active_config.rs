@@ -29,7 +29,6 @@ use tokio::sync::watch;
 use tracing::error;
 
 use crate::peer_index::{self, PeerIndex};
-use crate::protect::Protection;
 use crate::rate_cache::{DeckTables, RateCache};
 
 /// The maximum number of trunks of rows that are probed. Those whose names sort last are left out.
@@ -211,20 +210,16 @@ impl ActiveConfig {
     }
 
     /// Like [`Self::install`], if only rows have changed.
-    pub fn install_rows(self: &Arc<Self>, protection: &Protection, ports: &Ports) {
-        protection.allow.store(Arc::new(self.index.sources.clone()));
-        protection.quotas.set_rates(self.index.rates.clone());
-        protection.routing.store(Arc::clone(&self.routing));
+    pub fn install_rows(self: &Arc<Self>, ports: &Ports) {
         if let Some(streams) = ports.streams() {
             streams.set_peers(Arc::<Self>::clone(self));
         }
     }
 
-    /// Applies this version to the parts of the node that do not watch it. Call this before
+    /// Applies this version to the connections, the rate tables and the metrics. Call this before
     /// publishing it, so that a new trunk is never treated as an unknown source.
-    pub fn install(self: &Arc<Self>, protection: &Protection, ports: &Ports) {
-        protection.configure(&self.shared.protection);
-        self.install_rows(protection, ports);
+    pub fn install(self: &Arc<Self>, ports: &Ports) {
+        self.install_rows(ports);
         if let Some(streams) = ports.streams() {
             streams.set_trunks(self.tls_peers());
         }
@@ -259,7 +254,7 @@ impl ActiveConfig {
     }
 
     /// Returns whether any trunk is authenticated by this TLS certificate.
-    pub(crate) fn knows(&self, certificate: &PeerCertificate) -> bool {
+    pub fn knows(&self, certificate: &PeerCertificate) -> bool {
         let mut policies =
             self.shared.trunks.iter().flat_map(|trunk| &trunk.policy.proof.by_certificate);
         self.index.knows(certificate) || policies.any(|policy| policy.accepts(certificate))
@@ -291,7 +286,7 @@ impl KnownPeers for ActiveConfig {
 }
 
 /// Describes a trunk whose health is tracked only while its calls fail.
-pub(crate) fn while_failing(trunk: &TrunkConfig) -> WatchedTrunk {
+pub fn while_failing(trunk: &TrunkConfig) -> WatchedTrunk {
     WatchedTrunk {
         name: trunk.name.clone(),
         address: trunk.next().0.clone(),

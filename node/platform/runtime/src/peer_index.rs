@@ -21,12 +21,12 @@ use holdline_transport::TlsPeer;
 #[derive(Clone, Debug, Default)]
 pub struct PeerIndex {
     /// The addresses that are never rate-limited or banned, of the document and the rows.
-    pub(crate) sources: CidrSet,
+    pub sources: CidrSet,
     /// The `commits_per_second` of each tenant that has one, of the document and the rows.
-    pub(crate) rates: PersistentMap<Name, NonZeroU32>,
+    pub rates: PersistentMap<Name, NonZeroU32>,
     /// The trunks of the rows. The remaining fields concern only those.
     trunks: PersistentMap<TrunkKey, IndexedTrunk>,
-    pub(crate) probed: OrderedSet<Name>,
+    pub probed: OrderedSet<Name>,
     /// The trunks with a host name, by their serial numbers.
     named: OrderedMap<u64, Name>,
     /// The number of trunks that have been indexed so far.
@@ -99,7 +99,7 @@ impl PeerIndex {
     }
 
     /// Returns the name of a row's trunk.
-    pub(crate) fn trunk(&self, key: TrunkKey) -> Option<&Name> {
+    pub fn trunk(&self, key: TrunkKey) -> Option<&Name> {
         self.trunks.get(&key).map(|trunk| &trunk.name)
     }
 
@@ -114,7 +114,7 @@ impl PeerIndex {
     }
 
     /// Returns whether a certificate authenticates a trunk of a row.
-    pub(crate) fn knows(&self, certificate: &PeerCertificate) -> bool {
+    pub fn knows(&self, certificate: &PeerCertificate) -> bool {
         let names = certificate.names.iter().filter(|_| certificate.valid_under.contains(&None));
         let mut names = names.map(|name| Credential::Name(name.to_ascii_lowercase()));
         self.certified.contains_key(&Credential::Fingerprint(certificate.fingerprint))
@@ -122,7 +122,7 @@ impl PeerIndex {
     }
 
     /// Returns the addresses that we advertise to the trunks of rows.
-    pub(crate) fn advertised(&self) -> impl Iterator<Item = IpAddr> {
+    pub fn advertised(&self) -> impl Iterator<Item = IpAddr> {
         self.advertised.keys().copied()
     }
 
@@ -225,7 +225,7 @@ fn count<K: Ord>(counts: &mut OrderedMap<K, usize>, key: K, by: isize) {
 }
 
 /// Returns the DNS query for a trunk's next hop, if that is a host name.
-pub(crate) fn host_name(trunk: &TrunkConfig) -> Option<&LocateRequest> {
+pub fn host_name(trunk: &TrunkConfig) -> Option<&LocateRequest> {
     match trunk.next().0 {
         TrunkAddress::Name(query) => Some(query),
         TrunkAddress::Socket(_) => None,
@@ -239,7 +239,7 @@ pub(crate) fn tls_peer(trunk: &TrunkConfig) -> TlsPeer {
 }
 
 /// Returns the host that we advertise to a trunk, if it is an IP address.
-pub(crate) fn advertised_address(local: &TrunkLocal) -> Option<IpAddr> {
+pub fn advertised_address(local: &TrunkLocal) -> Option<IpAddr> {
     let uri = format!("sip:{}", local.advertise.as_ref()?);
     Uri::parse(&uri).ok()?.host_ip()
 }

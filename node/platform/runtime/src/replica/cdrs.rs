@@ -7,7 +7,7 @@ use holdline_model::{CallId, Cdr, CdrId, CdrRange};
 use holdline_storage::{CdrPage, CdrQuery, CdrReadError};
 use serde::{Deserialize, Serialize};
 
-use crate::{Page, Replica, ReplicaError};
+use super::{Page, Replica, ReplicaError};
 
 /// Searches the CDRs of a member, for one that lacks some of them.
 #[derive(Debug, Serialize, Deserialize)]
@@ -67,7 +67,7 @@ impl Replica {
                 if let Ok(page) = self.forwarder.query(holder, &search).await {
                     // The holder may be ahead, and this node rejects a cursor beyond its log.
                     if let Some(last) = page.next.max(page.cdrs.last().map(|cdr| cdr.id)) {
-                        self.raft.wait_for_apply(last.index, crate::APPLY_TIMEOUT).await;
+                        self.raft.wait_for_apply(last.index, super::APPLY_TIMEOUT).await;
                     }
                     return Ok(page);
                 }
@@ -82,7 +82,7 @@ impl Replica {
     /// Fails if this node is behind the sender, or cannot read the page either.
     pub async fn serve_search(&self, search: SearchCdrs) -> Result<CdrPage, String> {
         let SearchCdrs { query, applied } = search;
-        if !self.raft.wait_for_apply(applied, crate::APPLY_TIMEOUT).await {
+        if !self.raft.wait_for_apply(applied, super::APPLY_TIMEOUT).await {
             return Err(format!("it has not applied log entry {applied} yet"));
         }
         self.read(move |state| state.cdrs(&query)).await.map_err(|error| error.to_string())

@@ -9,9 +9,6 @@ use holdline_model::{CdrId, Rejection};
 use holdline_raft::{ProposeError, ReadError, SubmitError};
 use holdline_storage::backup::BackupError;
 use holdline_storage::{CdrReadError, StateError};
-use holdline_switch::auth_tokens::AuthTokenError;
-use holdline_switch::rate_cache::RatesError;
-use holdline_switch::stats::StatsError;
 
 /// Why the replicated state could not be read or changed.
 #[derive(Debug, thiserror::Error)]
@@ -52,17 +49,6 @@ impl From<StateError> for ReplicaError {
     }
 }
 
-impl From<AuthTokenError> for ReplicaError {
-    fn from(error: AuthTokenError) -> Self {
-        match error {
-            AuthTokenError::Unavailable(_) => Self::Undecided,
-            AuthTokenError::State(_) | AuthTokenError::Undecryptable(_) => {
-                Self::Unreadable(Box::new(error))
-            }
-        }
-    }
-}
-
 impl From<CdrReadError> for ReplicaError {
     fn from(error: CdrReadError) -> Self {
         match error {
@@ -70,18 +56,6 @@ impl From<CdrReadError> for ReplicaError {
             CdrReadError::Missing(_) | CdrReadError::Awaited(_) | CdrReadError::Purged { .. } => {
                 Self::Records(error)
             }
-        }
-    }
-}
-
-impl From<RatesError> for ReplicaError {
-    /// A corrupt rate table counts as not stored.
-    fn from(error: RatesError) -> Self {
-        match error {
-            RatesError::Missing(id) | RatesError::Corrupt(id, _) => {
-                Self::Rejected(Rejection::UnknownRates(id))
-            }
-            RatesError::State(error) => error.into(),
         }
     }
 }
@@ -98,15 +72,6 @@ impl From<ProposeError> for ReplicaError {
             ProposeError::Submit(SubmitError::Stopped) => Self::Stopping,
             ProposeError::Submit(_) => Self::Overloaded,
             ProposeError::Undecided(_) => Self::Undecided,
-        }
-    }
-}
-
-impl From<StatsError> for ReplicaError {
-    fn from(error: StatsError) -> Self {
-        match error {
-            StatsError::Stopping => Self::Stopping,
-            StatsError::Unreadable(cause) => cause.into(),
         }
     }
 }
