@@ -16,8 +16,8 @@ use holdline_model::{
     StandaloneChange, StandaloneCommand, StandaloneRecord, State as _, Subscription,
     SubscriptionBounds, SubscriptionState, UserRecord,
 };
+use holdline_protect::ban_sync::BanEvent;
 use holdline_storage::MemoryEngine;
-use holdline_switch::protect::ban_sync::BanEvent;
 use parking_lot::Mutex;
 use sha2::{Digest as _, Sha256};
 use tempfile::TempDir;

@@ -9,7 +9,7 @@ use std::net::SocketAddr;
 
 use holdline_cluster::ownership::SlotTable;
 use holdline_model::{Aor, CallIdentifier, IdentifierKey, IdentifierKind, SlotId};
-use holdline_routing::ProbeId;
+use holdline_routing::{ProbeId, identifier_of};
 use holdline_sip::message::{Message, Method, Start, Uri};
 
 /// The destination of a message.
@@ -27,16 +27,6 @@ pub(crate) enum Destination {
     UnknownAddress,
     /// The message's call identifier has an invalid signature.
     Forged,
-}
-
-/// Returns a message's call identifier. For a response it is the branch. For an in-dialog request
-/// it is our tag, or else the Call-ID, which we generate on the callee's leg.
-pub(crate) fn identifier_of(message: &Message) -> Option<CallIdentifier<'_>> {
-    if !message.is_request() {
-        return CallIdentifier::from_branch(message.top_via().branch?.as_bytes());
-    }
-    let tag = CallIdentifier::from_tag(message.to().tag?.as_bytes());
-    tag.or_else(|| CallIdentifier::from_tag(message.call_id().as_bytes()))
 }
 
 /// Returns the destination of a message that arrived at `local`. `key` verifies call identifiers,

@@ -25,6 +25,8 @@ use holdline_cluster::forward::{Direction, ForwardedDatagram, Forwarder, MAX_HOP
 use holdline_cluster::ownership::SlotTable;
 use holdline_leg::reply::{self, reply_flow};
 use holdline_model::{CallIdentifier, Flow, Millis, NodeId, SlotId};
+use holdline_protect::Protection;
+use holdline_protect::pressure::{Pressure, QueueWatch};
 use holdline_raft::{Lease, RaftHandle};
 use holdline_routing::registration_slot;
 use holdline_routing::{NoNames, ProbeId};
@@ -44,8 +46,6 @@ use crate::backpressure::BackpressureQueue;
 use crate::cut_off::{InviteAction, RecentInvites};
 use crate::destination::{self, Destination};
 use crate::egress::Egress;
-use crate::protect::Protection;
-use crate::protect::pressure::{Pressure, QueueWatch};
 use crate::report::dropped;
 use crate::shard::ToShard;
 use crate::trunks::{ToTrunks, TrunkSender};

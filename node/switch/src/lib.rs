@@ -6,7 +6,6 @@
 //! | `dispatcher` | parses each message once and passes it to a shard or to the slot's owner | one |
 //! | `cut_off` | decides which INVITEs get 503 from a node without a quorum | none |
 //! | `isolated` | connects emergency calls without a quorum, and commits their CDRs later | two |
-//! | [`protect`] | per-source rate limits, bans, overload control and the disk guard | four |
 //! | [`shard`] | runs one [`holdline_call::CallEngine`] and executes its outputs; queues its messages during a lapse or a takeover | one each |
 //! | [`directory`] | reads users and bindings for the engines | none |
 //! | `catch_up` | runs a read barrier before a call is rejected based on local state | none |
@@ -52,7 +51,6 @@ mod next_hop;
 mod owned_slots;
 pub mod ownership;
 mod parked_sends;
-pub mod protect;
 pub mod push;
 pub mod registrations;
 mod report;

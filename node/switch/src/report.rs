@@ -8,10 +8,9 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use holdline_call::{DropReason, Event};
 use holdline_model::{Aor, CallId, Epoch, Name, Relocation, SlotId, Target, WaitReport};
+use holdline_protect::allowances;
 use holdline_routing::{InviteOutcome, Routing, TrunkEvent, TrunkRole, TrunkState, TrunksView};
 use tracing::{debug, error, info, warn};
-
-use crate::protect::allowances;
 
 /// The value of the label `trunk` that stands for all trunks of customers.
 pub(crate) const CUSTOMERS: &str = "customers";

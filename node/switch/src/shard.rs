@@ -30,6 +30,8 @@ use holdline_model::{
     CallChange, CallCommand, CallId, Command, EndReason, Epoch, Flow, Millis, Name, NodeId,
     Rejection, Reply, SlotId, Step, Transport, mutant,
 };
+use holdline_protect::pressure::{QueueWatch, nanos};
+use holdline_protect::{OfferedCall, Protection, Triage};
 use holdline_raft::{DecidedProposal, Lease, RaftHandle, ReplyTo};
 use holdline_routing::{Listeners, Originate, TrunksView};
 use holdline_runtime::active_config::{self, ActiveConfig};
@@ -52,8 +54,6 @@ use crate::call_span;
 use crate::catch_up::CatchUp;
 use crate::egress::Egress;
 use crate::lookups::PendingLookups;
-use crate::protect::pressure::{QueueWatch, nanos};
-use crate::protect::{OfferedCall, Protection, Triage};
 use crate::report;
 use crate::traces::tap::{TappedProposal, TraceTap};
 use crate::trunks::{ToTrunks, TrunkSender};

@@ -26,7 +26,7 @@ pub use address::TrunkAddress;
 pub use addresses::Addresses;
 pub use listeners::{HostRoutes, Listeners, LocalAddress, TrunkLocal};
 pub use names::{Names, NoNames};
-pub use ours::{OurContact, OurVia};
+pub use ours::{OurContact, OurVia, identifier_of};
 pub use registration::{
     RegistrationOutcome, RegistrationOutput, Registrations, Site, Surroundings, registration_slot,
 };

@@ -2,8 +2,8 @@
 
 use std::fmt;
 
-use holdline_model::{Flow, Listener, Name, Transport};
-use holdline_sip::message::Uri;
+use holdline_model::{CallIdentifier, Flow, Listener, Name, Transport};
+use holdline_sip::message::{Message, Uri};
 
 /// Our Via value, for the flow of a Contact and a branch.
 #[derive(Clone, Copy, Debug)]
@@ -97,4 +97,15 @@ impl fmt::Display for OurContact {
             }
         }
     }
+}
+
+/// Returns a message's call identifier. For a response it is the branch. For an in-dialog request
+/// it is our tag, or else the Call-ID, which we generate on the callee's leg.
+#[must_use]
+pub fn identifier_of(message: &Message) -> Option<CallIdentifier<'_>> {
+    if !message.is_request() {
+        return CallIdentifier::from_branch(message.top_via().branch?.as_bytes());
+    }
+    let tag = CallIdentifier::from_tag(message.to().tag?.as_bytes());
+    tag.or_else(|| CallIdentifier::from_tag(message.call_id().as_bytes()))
 }

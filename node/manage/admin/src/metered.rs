@@ -20,9 +20,9 @@ use holdline_api::kind::TooManyRequests;
 use holdline_control::Control;
 use holdline_model::Name;
 use holdline_model::limit::{Allowed, LimitRequest, Operation, Throttled};
+use holdline_protect::Protection;
 use holdline_raft::RaftHandle;
 use holdline_runtime::clock::Clock;
-use holdline_switch::protect::Protection;
 
 use super::audience::{self, Audience};
 use super::connection::RequestSource;

@@ -7,8 +7,8 @@ use std::time::Duration;
 use holdline_guard::BanReason;
 use holdline_model::ban::ManualBans;
 use holdline_model::{Command, Format};
+use holdline_protect::{Protection, ban_sync};
 use holdline_runtime::Replica;
-use holdline_switch::protect::{Protection, ban_sync};
 
 const ROUND: Duration = Duration::from_secs(1);
 

@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use holdline_cluster::forward::{ForwardPeer, Forwarder};
 use holdline_cluster::gossip::{Gossip, NodeLoad};
+use holdline_protect::disk::DiskFill;
 use holdline_raft::{Detours, Leadership, RaftHandle};
 use holdline_runtime::clock::Clock;
 use holdline_runtime::pulse::Pulse;
 use holdline_storage::StateReader;
 use holdline_switch::Switch;
-use holdline_switch::protect::disk::DiskFill;
 use holdline_trust::Revocations;
 use tokio::sync::watch;
 

@@ -13,10 +13,10 @@ use std::collections::BTreeMap;
 use holdline_call::Input;
 use holdline_model::limits::TOMBSTONE_MS;
 use holdline_model::{CallId, CallIdentifier, Millis, SlotId, WaitQueue};
+use holdline_routing::identifier_of;
 use holdline_sip::message::{Message, Method};
 
 use super::ToShard;
-use crate::destination::identifier_of;
 use crate::report::dropped;
 
 /// The inputs that wait, by slot.

@@ -29,6 +29,7 @@ use std::time::Duration;
 use holdline_config::Config;
 use holdline_model::privacy::TraceCutoff;
 use holdline_model::{Millis, NodeId};
+use holdline_protect::disk::DiskFill;
 use holdline_runtime::NodeRuntime;
 use holdline_runtime::active_config::ActiveConfig;
 use holdline_runtime::clock::Clock;
@@ -43,7 +44,6 @@ use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 use tokio_util::task::TaskTracker;
 
 use self::disk::RingJob;
-use crate::protect::disk::DiskFill;
 
 /// This node's traces.
 #[derive(Debug)]

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use holdline_config::Config;
 use holdline_model::{Millis, NodeId};
+use holdline_protect::disk::DiskFill;
 use holdline_trace::{Recorder, TraceBatch, TraceOptions};
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
@@ -13,7 +14,6 @@ use tokio_util::sync::CancellationToken;
 use super::Traces;
 use super::collector::CollectorLink;
 use super::disk::{RingJob, RingThread};
-use crate::protect::disk::DiskFill;
 
 pub(super) struct Recording {
     traces: Arc<Traces>,

@@ -12,9 +12,9 @@ use holdline_cluster::gossip::NodeTexts;
 use holdline_control::{ClusterApiError, Control};
 use holdline_guard::{Ban, BanReason, BanScope, OverloadState, TopDimension};
 use holdline_model::{Cidr, Command, Format};
+use holdline_protect::Protection;
+use holdline_protect::ban_sync::{self, BanEvent};
 use holdline_runtime::{Replica, ReplicaError};
-use holdline_switch::protect::Protection;
-use holdline_switch::protect::ban_sync::{self, BanEvent};
 use tokio::sync::{oneshot, watch};
 use tokio::time::timeout;
 

@@ -9,10 +9,10 @@ use std::time::Duration;
 
 use holdline_cluster::gossip::ClusterView;
 use holdline_model::{Format, NodeId};
+use holdline_protect::Protection;
 use holdline_raft::Member;
 use holdline_runtime::NodeRuntime;
 use holdline_storage::{DataDir, StateReader};
-use holdline_switch::protect::Protection;
 use tracing::{error, info, warn};
 
 /// Returns the newest format that each member's current incarnation supports, if known.

@@ -6,13 +6,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use holdline_cluster::gossip::ClusterView;
 use holdline_model::CdrRange;
+use holdline_protect::disk::DiskFill;
 use holdline_raft::{Impairment, Role};
 use holdline_runtime::Replica;
 use holdline_runtime::active_config::ActiveConfig;
 use holdline_runtime::pulse::Pulses;
 use holdline_storage::DataDir;
 use holdline_switch::ownership::OwnershipProgress;
-use holdline_switch::protect::disk::DiskFill;
 use tokio::sync::watch;
 
 use super::apply_watch::ApplyWatch;

@@ -34,7 +34,7 @@ pub struct Allowances {
     /// time of the last one. Each has valid credentials, whose number is limited.
     tenants: Mutex<BTreeMap<Name, (Arc<LeasedTokens>, u64)>>,
     /// Notified when a request needs tokens that have not been leased yet.
-    pub(super) wanted: Notify,
+    pub(crate) wanted: Notify,
 }
 
 /// The active limits, with the leased tokens of each class.
@@ -43,24 +43,24 @@ pub(crate) struct LeasedLimits {
     /// `None` until limits are configured.
     plan: Option<Arc<LimitPlan>>,
     /// In the order of the plan.
-    pub(super) classes: Vec<ClassTokens>,
+    pub(crate) classes: Vec<ClassTokens>,
 }
 
 /// A limit class whose tokens can be leased.
 #[derive(Clone, Debug)]
 pub(crate) struct ClassTokens {
-    pub(super) name: Name,
-    pub(super) leased_tokens: Arc<LeasedTokens>,
+    pub(crate) name: Name,
+    pub(crate) leased_tokens: Arc<LeasedTokens>,
     /// The minimum size of a lease.
-    pub(super) least: Tokens,
+    pub(crate) least: Tokens,
     /// The maximum size of a lease.
-    pub(super) most: Tokens,
+    pub(crate) most: Tokens,
     /// The status code for rejections, or `None` if requests over the limit are allowed.
     status: Option<u16>,
 }
 
 impl Allowances {
-    pub(super) fn new(clock: Clock) -> Self {
+    pub(crate) fn new(clock: Clock) -> Self {
         Self {
             clock,
             limits: ArcSwap::default(),
@@ -71,7 +71,7 @@ impl Allowances {
     }
 
     /// Switches to the classes of the active limits.
-    pub(super) fn follow(&self, table: &LimitTable) {
+    pub(crate) fn follow(&self, table: &LimitTable) {
         if table.settings().version == 0 {
             return;
         }
@@ -97,12 +97,12 @@ impl Allowances {
         self.limits.store(Arc::new(LeasedLimits { plan: Some(plan), classes }));
     }
 
-    pub(super) fn limits(&self) -> Arc<LeasedLimits> {
+    pub(crate) fn limits(&self) -> Arc<LeasedLimits> {
         self.limits.load_full()
     }
 
     /// Returns the buckets of the tenants that have sent API requests lately, and forgets the others.
-    pub(super) fn of_tenants(&self) -> Vec<ClassTokens> {
+    pub(crate) fn of_tenants(&self) -> Vec<ClassTokens> {
         let now_ns = self.clock.elapsed_ns();
         let limits = self.limits.load();
         let mut tenants = self.tenants.lock();
@@ -213,13 +213,13 @@ impl Allowance for Protection {
 }
 
 /// Counts a request that was rejected for lack of leased tokens.
-pub(crate) fn count_rejection(operation: holdline_model::limit::Operation, status: u16) {
+pub fn count_rejection(operation: holdline_model::limit::Operation, status: u16) {
     holdline_metrics::limit_requests_rejected_total(operation.as_str(), status.to_string())
         .increment(1);
 }
 
 /// The maximum number of classes whose tokens are tracked, including removed classes.
-pub(super) const MAX_CLASSES: usize = 4 * holdline_model::limits::MAX_LIMIT_CLASSES;
+pub(crate) const MAX_CLASSES: usize = 4 * holdline_model::limits::MAX_LIMIT_CLASSES;
 
 /// A tenant's tokens are returned long before it has been idle for this long.
 const TENANT_IDLE_NS: u64 = 60_000_000_000;

@@ -28,14 +28,14 @@ mod fail2ban;
 mod heavy_tenants;
 #[cfg(test)]
 mod numbers;
-pub(crate) mod overload;
+pub mod overload;
 mod peek;
-pub(crate) mod pressure;
+pub mod pressure;
 mod screen;
 mod source_limiters;
 #[cfg(test)]
 mod tests;
-pub(crate) mod token_leases;
+pub mod token_leases;
 pub mod tops;
 
 use std::net::IpAddr;
@@ -103,7 +103,7 @@ pub struct Protection {
     heavy_tenants: Mutex<HeavyTenants>,
     pub quotas: Arc<TenantQuotas>,
     pub allowances: Allowances,
-    pub(crate) pressure: Pressure,
+    pub pressure: Pressure,
     /// The overload state and the delays that caused it.
     overload: Mutex<(OverloadState, MinDelays)>,
     ban_events: mpsc::Sender<BanEvent>,
@@ -111,18 +111,18 @@ pub struct Protection {
 
 /// A new call, as overload control sees it.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct OfferedCall<'a> {
-    pub(crate) tenant: &'a Name,
-    pub(crate) source: IpAddr,
+pub struct OfferedCall<'a> {
+    pub tenant: &'a Name,
+    pub source: IpAddr,
     /// Set only if the caller is a trunk or a user registered at `source`. Credentials are checked
     /// later.
-    pub(crate) is_emergency: bool,
-    pub(crate) delay: ShardDelay,
+    pub is_emergency: bool,
+    pub delay: ShardDelay,
 }
 
 /// What a shard does with an input.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Triage {
+pub enum Triage {
     Handle,
     /// A caller that is still there retransmits its INVITE.
     Drop,
@@ -190,7 +190,7 @@ impl Protection {
 
     /// Passes a new call through overload control. The error carries the Retry-After for its 503.
     /// `is_proven` checks that the call is from the tenant that it names.
-    pub(crate) fn enter(
+    pub fn enter(
         &self,
         call: OfferedCall<'_>,
         is_proven: impl FnOnce() -> bool,
@@ -220,11 +220,7 @@ impl Protection {
 
     /// Decides what a shard does with an input. `is_stale` marks a new call that has waited too long
     /// to be admitted. `check` returns the Retry-After of a call that is to be rejected.
-    pub(crate) fn triage(
-        &self,
-        is_stale: bool,
-        check: impl FnOnce() -> Option<Duration>,
-    ) -> Triage {
+    pub fn triage(&self, is_stale: bool, check: impl FnOnce() -> Option<Duration>) -> Triage {
         // Without any overload here, the call has waited elsewhere, and may be a late copy.
         if is_stale && !self.is_loaded() {
             return Triage::Drop;
@@ -275,7 +271,7 @@ impl Protection {
     }
 
     /// Applies new settings, apart from the trusted sources. Limiters whose rates change are reset.
-    pub(crate) fn configure(&self, config: &ProtectionConfig) {
+    pub fn configure(&self, config: &ProtectionConfig) {
         let before = self.config.swap(Arc::new(config.clone()));
         if before.source_limit != config.source_limit {
             let source_limiters = config
@@ -289,7 +285,7 @@ impl Protection {
     }
 
     /// Returns the tenant of the user that a request claims to be from, if it is registered at `source`.
-    pub(crate) fn registered_tenant(&self, request: &Message, source: IpAddr) -> Option<Name> {
+    pub fn registered_tenant(&self, request: &Message, source: IpAddr) -> Option<Name> {
         let registered = self.registered.get()?;
         let now = self.clock.now();
         holdline_registrar::claimed_users(request)
@@ -302,7 +298,7 @@ impl Protection {
     }
 
     /// Records that a verified `source` responded to a challenge with wrong credentials.
-    pub(crate) fn auth_failed(&self, source: IpAddr) {
+    pub fn auth_failed(&self, source: IpAddr) {
         if self.allow.load().contains(source) {
             return;
         }

@@ -40,7 +40,7 @@ impl RegisteredSources for StateReader {
 
 impl dyn RegisteredSources {
     /// Returns the tenant of the user named by the URI `from`, if it is registered at `source`.
-    pub(super) fn tenant_of(&self, now: Millis, from: &str, source: IpAddr) -> Option<Name> {
+    pub(crate) fn tenant_of(&self, now: Millis, from: &str, source: IpAddr) -> Option<Name> {
         let uri = Uri::parse(from).ok().filter(Uri::is_sip)?;
         self.tenant_at(now, &Aor::new(uri.user?, uri.host).ok()?, source.to_canonical())
     }
@@ -59,12 +59,12 @@ struct Meters {
 }
 
 impl EmergencyLimiter {
-    pub(super) fn reset(&self) {
+    pub(crate) fn reset(&self) {
         *self.0.lock() = Meters::default();
     }
 
     /// Counts one call. Returns false if it exceeds the rate per source or per tenant.
-    pub(super) fn take(
+    pub(crate) fn take(
         &self,
         now_ns: u64,
         rates: EmergencyRates,
@@ -92,7 +92,7 @@ const SWEEP_RATE: MeterRate = MeterRate::new(1, 1);
 
 /// What an emergency call bypasses. Each stage has its own meters.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Bypass {
+pub(crate) enum Bypass {
     /// Bans and per-source rate limits.
     Screen,
     Overload,

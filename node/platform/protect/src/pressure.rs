@@ -8,7 +8,7 @@ use holdline_guard::MinDelays;
 
 /// The delay measurements of the current interval.
 #[derive(Debug)]
-pub(crate) struct Pressure {
+pub struct Pressure {
     /// One entry for the dispatcher, then one per shard.
     queues: Vec<LeastDelay>,
     commits: LeastDelay,
@@ -17,7 +17,7 @@ pub(crate) struct Pressure {
     /// The number of proposals that could not be submitted.
     unproposed: AtomicU64,
     /// The number of proposals that have no outcome yet.
-    pub(crate) in_flight: AtomicU64,
+    pub in_flight: AtomicU64,
 }
 
 /// The minimum delay since the last reading.
@@ -27,16 +27,16 @@ struct LeastDelay(AtomicU64);
 /// Estimates a queue's delay from how it is drained. An item in a batch arrived no earlier than the
 /// last time that the queue was empty.
 #[derive(Debug)]
-pub(crate) struct QueueWatch {
+pub struct QueueWatch {
     queue: usize,
     /// When the queue was last seen empty, or `None` while its consumer is idle.
     since: Option<Instant>,
     /// When the consumer took the oldest item that it has yet to handle.
-    pub(crate) deferred_since: Option<Instant>,
+    pub deferred_since: Option<Instant>,
 }
 
 impl Pressure {
-    pub(super) fn new(shards: usize) -> Self {
+    pub(crate) fn new(shards: usize) -> Self {
         Self {
             queues: (0..=shards).map(|_| LeastDelay::default()).collect(),
             commits: LeastDelay::default(),
@@ -47,32 +47,32 @@ impl Pressure {
     }
 
     /// Returns the watch for the dispatcher's queue.
-    pub(crate) const fn dispatcher() -> QueueWatch {
+    pub const fn dispatcher() -> QueueWatch {
         QueueWatch { queue: 0, since: None, deferred_since: None }
     }
 
     /// Returns the watch for a shard's queue.
-    pub(crate) const fn shard(index: usize) -> QueueWatch {
+    pub const fn shard(index: usize) -> QueueWatch {
         QueueWatch { queue: index + 1, since: None, deferred_since: None }
     }
 
     /// Records the latency of a commit.
-    pub(crate) fn committed(&self, after_ns: u64) {
+    pub fn committed(&self, after_ns: u64) {
         self.commits.note(after_ns);
     }
 
     /// Counts a decided call admission.
-    pub(crate) fn admitted(&self) {
+    pub fn admitted(&self) {
         self.admissions.fetch_add(1, Ordering::Relaxed);
     }
 
     /// Counts a proposal that could not be submitted.
-    pub(crate) fn unproposed(&self) {
+    pub fn unproposed(&self) {
         self.unproposed.fetch_add(1, Ordering::Relaxed);
     }
 
     /// Returns and resets the measurements. Timer lag and stalls are not included.
-    pub(super) fn take(&self) -> MinDelays {
+    pub(crate) fn take(&self) -> MinDelays {
         MinDelays {
             queue_ns: self.queues.iter().map(LeastDelay::take).max().unwrap_or(0),
             dropped: self.unproposed.swap(0, Ordering::Relaxed),
@@ -92,7 +92,7 @@ impl Pressure {
 
 impl QueueWatch {
     /// Records that a batch was taken at `now`. `left` is whether items remain in the queue.
-    pub(crate) fn taken(&mut self, pressure: &Pressure, now: Instant, left: bool) {
+    pub fn taken(&mut self, pressure: &Pressure, now: Instant, left: bool) {
         let oldest = self.since.into_iter().chain(self.deferred_since).min();
         let waited = oldest.map_or(0, |since| nanos(now, since));
         pressure.note(self.queue, waited);
@@ -103,7 +103,7 @@ impl QueueWatch {
     }
 
     /// Records that the queue is empty and its consumer is waiting.
-    pub(crate) const fn idle(&mut self) {
+    pub const fn idle(&mut self) {
         self.since = None;
     }
 }
@@ -126,7 +126,7 @@ impl LeastDelay {
     }
 }
 
-pub(crate) fn nanos(later: Instant, earlier: Instant) -> u64 {
+pub fn nanos(later: Instant, earlier: Instant) -> u64 {
     u64::try_from(later.saturating_duration_since(earlier).as_nanos()).unwrap_or(u64::MAX)
 }
 

@@ -22,27 +22,28 @@ pub struct TopTalkers {
 }
 
 /// The locked source counters.
-pub(super) struct SourcesGuard<'a>(MutexGuard<'a, HeavyHitters<IpAddr>>);
+#[derive(Debug)]
+pub(crate) struct SourcesGuard<'a>(MutexGuard<'a, HeavyHitters<IpAddr>>);
 
 impl SourcesGuard<'_> {
-    pub(super) fn observe(&mut self, now_ns: u64, source: IpAddr) {
+    pub(crate) fn observe(&mut self, now_ns: u64, source: IpAddr) {
         self.0.observe(now_ns, &source, |source| *source);
     }
 }
 
 impl TopTalkers {
-    pub(super) fn new(seed: HashSeed) -> Self {
+    pub(crate) fn new(seed: HashSeed) -> Self {
         let options = TopOptions::default();
         let calls = std::array::from_fn(|_| HeavyHitters::new(options, seed));
         Self { sources: Mutex::new(HeavyHitters::new(options, seed)), calls: Mutex::new(calls) }
     }
 
-    pub(super) fn sources(&self) -> SourcesGuard<'_> {
+    pub(crate) fn sources(&self) -> SourcesGuard<'_> {
         SourcesGuard(self.sources.lock())
     }
 
     /// Counts a new call, whether or not it is admitted.
-    pub(crate) fn call(&self, now_ns: u64, tenant: &str, from_uri: &str, request_uri: &str) {
+    pub fn call(&self, now_ns: u64, tenant: &str, from_uri: &str, request_uri: &str) {
         let mut tops = self.calls.lock();
         for (top, key) in tops.iter_mut().zip([tenant, user(from_uri), user(request_uri)]) {
             if !key.is_empty() {
@@ -96,7 +97,7 @@ impl TopTalkers {
     }
 
     /// Returns the text to publish for each gossip topic.
-    pub(super) fn to_gossip(&self, now_ns: u64) -> impl Iterator<Item = (&'static str, String)> {
+    pub(crate) fn to_gossip(&self, now_ns: u64) -> impl Iterator<Item = (&'static str, String)> {
         TopDimension::ALL.into_iter().map(move |dimension| {
             (dimension.topic(), self.local(dimension, now_ns, TopList::MAX_GOSSIPED).to_text())
         })

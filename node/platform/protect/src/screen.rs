@@ -17,7 +17,8 @@ use super::tops::SourcesGuard;
 use super::{Protection, peek};
 
 /// The screen for one batch of datagrams. It reads the time and takes its locks only once.
-pub(crate) struct DatagramScreen<'a> {
+#[derive(Debug)]
+pub struct DatagramScreen<'a> {
     protection: &'a Protection,
     now_ns: u64,
     now: Millis,
@@ -29,7 +30,7 @@ pub(crate) struct DatagramScreen<'a> {
 
 impl Protection {
     /// Returns the screen for a batch. Do not hold it across an `await`.
-    pub(crate) fn screen(&self) -> DatagramScreen<'_> {
+    pub fn screen(&self) -> DatagramScreen<'_> {
         DatagramScreen {
             protection: self,
             now_ns: self.clock.elapsed_ns(),
@@ -45,7 +46,7 @@ impl Protection {
 impl DatagramScreen<'_> {
     /// Returns whether a message may proceed. Other messages are dropped and counted without a
     /// response, which would cost too much under a flood.
-    pub(crate) fn passes(&mut self, transport: Transport, peer: SocketAddr, bytes: &Bytes) -> bool {
+    pub fn passes(&mut self, transport: Transport, peer: SocketAddr, bytes: &Bytes) -> bool {
         let source = peer.ip().to_canonical();
         self.sources.observe(self.now_ns, source);
         // WebSocket traffic is controlled by a web page, so the browser's address earns no trust.
@@ -64,10 +65,7 @@ impl DatagramScreen<'_> {
 
     /// Like [`Self::passes`], but does not count what a test call sends to the node's own address.
     /// The signature is checked because a source address can be spoofed.
-    pub(crate) fn passes_datagram(
-        &mut self,
-        Datagram { local, peer, bytes, .. }: &Datagram,
-    ) -> bool {
+    pub fn passes_datagram(&mut self, Datagram { local, peer, bytes, .. }: &Datagram) -> bool {
         let key = self.protection.identifier_key.get().filter(|_| peer == local);
         key.is_some_and(|key| peek::has_our_branch(bytes, key))
             || self.passes(Transport::Udp, *peer, bytes)

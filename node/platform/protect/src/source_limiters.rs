@@ -12,20 +12,20 @@ use holdline_guard::{HashSeed, SourceLimitOptions, SourceLimiter, SourceVerdict,
 
 /// A source address, and whether it is verified.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct ScreenedSource {
-    pub(super) address: IpAddr,
-    pub(super) is_verified: bool,
+pub(crate) struct ScreenedSource {
+    pub(crate) address: IpAddr,
+    pub(crate) is_verified: bool,
 }
 
 /// The rate limiters for unverified and verified sources.
 #[derive(Debug)]
-pub(super) struct SourceLimiters {
+pub(crate) struct SourceLimiters {
     unverified: SourceLimiter,
     verified: SourceLimiter,
 }
 
 impl SourceLimiters {
-    pub(super) fn new(options: SourceLimitOptions, seed: HashSeed) -> Self {
+    pub(crate) fn new(options: SourceLimitOptions, seed: HashSeed) -> Self {
         let unverified = SourceLimitOptions { ban_after: None, ..options };
         Self {
             unverified: SourceLimiter::new(unverified, seed),
@@ -34,7 +34,7 @@ impl SourceLimiters {
     }
 
     /// Counts a message from `source`.
-    pub(super) fn check(
+    pub(crate) fn check(
         &mut self,
         now_ns: u64,
         source: ScreenedSource,
@@ -45,12 +45,12 @@ impl SourceLimiters {
     }
 
     /// Counts a wrong password from a verified `source`.
-    pub(super) fn auth_failed(&mut self, now_ns: u64, source: IpAddr) -> SourceVerdict {
+    pub(crate) fn auth_failed(&mut self, now_ns: u64, source: IpAddr) -> SourceVerdict {
         self.verified.auth_failed(now_ns, source)
     }
 
     /// Returns the number of tracked sources and the capacity.
-    pub(super) fn sources(&self) -> (usize, usize) {
+    pub(crate) fn sources(&self) -> (usize, usize) {
         let unverified = self.unverified.sources();
         let verified = self.verified.sources();
         (unverified.0 + verified.0, unverified.1 + verified.1)

@@ -9,7 +9,7 @@ use holdline_model::Name;
 
 /// The new calls by tenant. Senders whose tenant is not proven count together, as `None`.
 #[derive(Debug, Default)]
-pub(super) struct HeavyTenants {
+pub(crate) struct HeavyTenants {
     window: u64,
     counts: BTreeMap<Option<Name>, u32>,
     /// Those with a fifth of the previous window's calls each, if they had three quarters together.
@@ -19,12 +19,12 @@ pub(super) struct HeavyTenants {
 }
 
 impl HeavyTenants {
-    pub(super) fn is_heavy(&self, tenant: &Name) -> bool {
+    pub(crate) fn is_heavy(&self, tenant: &Name) -> bool {
         self.heavy.iter().flatten().any(|heavy| heavy == tenant)
     }
 
     /// Counts a new call. Returns whether it gets priority, because other tenants cause the load.
-    pub(super) fn count(&mut self, now_ns: u64, tenant: Option<&Name>) -> bool {
+    pub(crate) fn count(&mut self, now_ns: u64, tenant: Option<&Name>) -> bool {
         let window = now_ns / WINDOW_NS;
         if window > self.window {
             let counts = std::mem::take(&mut self.counts);

@@ -5,14 +5,12 @@ use std::net::IpAddr;
 use bytes::Bytes;
 use holdline_guard::Traffic;
 use holdline_model::{CallIdentifier, IdentifierKey, IdentifierKind, Millis};
-use holdline_routing::Routing;
+use holdline_routing::{Routing, identifier_of};
 use holdline_sip::digest::NonceKey;
 use holdline_sip::message::Message;
 
-use crate::destination::identifier_of;
-
 /// Classifies a message by its first bytes.
-pub(super) fn traffic(bytes: &[u8]) -> Traffic {
+pub(crate) fn traffic(bytes: &[u8]) -> Traffic {
     let is_request = !bytes.starts_with(b"SIP/2.0 ")
         && !bytes.starts_with(b"ACK ")
         && bytes.first().is_some_and(u8::is_ascii_alphabetic);
@@ -20,20 +18,20 @@ pub(super) fn traffic(bytes: &[u8]) -> Traffic {
 }
 
 /// Returns whether a message is addressed to an emergency number.
-pub(super) fn is_emergency(bytes: &[u8], routing: &Routing) -> bool {
+pub(crate) fn is_emergency(bytes: &[u8], routing: &Routing) -> bool {
     request_uri(bytes).is_some_and(|uri| routing.is_emergency_number(uri))
 }
 
 /// Returns whether a message belongs to one of our calls. Called only for messages that would be
 /// dropped, and parses only those that contain our marker.
-pub(super) fn is_in_dialog(bytes: &Bytes, key: Option<&IdentifierKey>) -> bool {
+pub(crate) fn is_in_dialog(bytes: &Bytes, key: Option<&IdentifierKey>) -> bool {
     has_marker(bytes)
         && Message::parse(bytes.clone()).is_ok_and(|message| has_call_identifier(&message, key))
 }
 
 /// Returns whether a message has a branch that we signed: it is one of our requests, or a response
 /// to one.
-pub(super) fn has_our_branch(bytes: &Bytes, key: &IdentifierKey) -> bool {
+pub(crate) fn has_our_branch(bytes: &Bytes, key: &IdentifierKey) -> bool {
     Message::parse(bytes.clone()).is_ok_and(|message| {
         let branch = message.top_via().branch.unwrap_or_default();
         CallIdentifier::from_branch(branch.as_bytes())
@@ -43,7 +41,7 @@ pub(super) fn has_our_branch(bytes: &Bytes, key: &IdentifierKey) -> bool {
 
 /// Returns whether a message responds to a challenge that we sent to `address`. Called only for
 /// messages that would be dropped, and parses only those that contain credentials.
-pub(super) fn has_nonce_for(bytes: &Bytes, now: Millis, address: IpAddr, key: &NonceKey) -> bool {
+pub(crate) fn has_nonce_for(bytes: &Bytes, now: Millis, address: IpAddr, key: &NonceKey) -> bool {
     bytes.windows(CREDENTIALS.len()).any(|window| window.eq_ignore_ascii_case(CREDENTIALS))
         && Message::parse(bytes.clone())
             .is_ok_and(|message| key.verifies_source(now, address, &message))

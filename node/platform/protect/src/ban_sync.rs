@@ -36,7 +36,7 @@ pub enum BanEvent {
 }
 
 /// Runs until `stop` is cancelled. `committed` reads the replicated state.
-pub(crate) async fn run(
+pub async fn run(
     protection: Arc<Protection>,
     mut events: mpsc::Receiver<BanEvent>,
     broadcast: GossipBroadcast,
@@ -138,7 +138,7 @@ const fn ban(
 }
 
 /// Merges the bans that other nodes have gossiped. Returns whether anything changed.
-pub(super) fn merge(protection: &Protection, bans: &mut Bans, gossiped: &NodeTexts) -> bool {
+pub(crate) fn merge(protection: &Protection, bans: &mut Bans, gossiped: &NodeTexts) -> bool {
     let now = protection.clock.now();
     let mut changed = false;
     let texts = gossiped.values().flat_map(|topics| {
@@ -187,7 +187,7 @@ fn read(line: &str) -> Option<Ban> {
 }
 
 /// Logs the line that the fail2ban filter matches. `source` is an address, never a prefix.
-pub(super) fn log(source: IpAddr, ban: &Ban, now: Millis) {
+pub(crate) fn log(source: IpAddr, ban: &Ban, now: Millis) {
     let for_s = ban.until.since(now) / 1000;
     let block = ban.block;
     let by = ban.by;
@@ -210,7 +210,7 @@ fn publish(protection: &Protection, bans: &Bans, broadcast: &GossipBroadcast) {
 
 /// Encodes the bans as one text per gossip topic. Bans that do not fit are published once there is
 /// space.
-pub(super) fn texts(bans: &Bans) -> Vec<String> {
+pub(crate) fn texts(bans: &Bans) -> Vec<String> {
     let mut texts = vec![String::new(); TOPICS.len()];
     let mut at = 0;
     for ban in bans.all() {
