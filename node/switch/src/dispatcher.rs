@@ -71,7 +71,7 @@ pub(crate) struct Dispatcher {
     pub(crate) lease: Lease,
     pub(crate) invites: Mutex<RecentInvites>,
     pub(crate) isolated: isolated::Entrance,
-    pub(crate) rejected: Arc<crate::stats::rejected::RejectedCalls>,
+    pub(crate) rejected: Arc<holdline_history::stats::rejected::RejectedCalls>,
 }
 
 /// The dispatcher's inputs.

@@ -20,8 +20,6 @@
 //! | `keepalives` | keeps idle phones and apps reachable | one |
 //! | [`call_requests`] | what the API asks of a shard, and the replies that wait for a commit | none |
 //! | [`push`] | posts push notifications to the webhook | one |
-//! | [`traces`] | records call traces and sends them to collectors | several |
-//! | [`stats`] | aggregates CDRs into call statistics, and commits counts of rejected calls | two |
 //!
 //! Call logic is in `node/core/call`, slot ownership in `raft/apply`, and failure detection in `raft`.
 //! All queues are bounded. An excess datagram is dropped and counted, and the peer retransmits it.
@@ -57,8 +55,6 @@ mod report;
 pub mod shard;
 mod shard_of;
 mod start;
-pub mod stats;
-pub mod traces;
 mod trunks;
 mod unacquired;
 mod unanswered;

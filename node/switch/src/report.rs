@@ -7,13 +7,11 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use holdline_call::{DropReason, Event};
+use holdline_history::stats::CUSTOMERS;
 use holdline_model::{Aor, CallId, Epoch, Name, Relocation, SlotId, Target, WaitReport};
 use holdline_protect::allowances;
 use holdline_routing::{InviteOutcome, Routing, TrunkEvent, TrunkRole, TrunkState, TrunksView};
 use tracing::{debug, error, info, warn};
-
-/// The value of the label `trunk` that stands for all trunks of customers.
-pub(crate) const CUSTOMERS: &str = "customers";
 
 /// Returns the value of the label `trunk`. Only carriers have their own, because they are few.
 fn trunk_label(routing: &Routing, trunk: &Name) -> String {

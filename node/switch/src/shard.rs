@@ -11,6 +11,8 @@
 mod backlog;
 mod held_inputs;
 mod new_invites;
+mod shed_sample;
+pub(crate) mod tap;
 mod timer_hold;
 
 use std::collections::BTreeMap;
@@ -48,6 +50,7 @@ use tokio_util::sync::CancellationToken;
 use self::backlog::Backlog;
 use self::held_inputs::HeldInputs;
 use self::new_invites::NewInvites;
+use self::tap::{TappedProposal, TraceTap};
 use self::timer_hold::TimerHold;
 use crate::call_requests::{self, CallReply, CallRequest, PendingReplies};
 use crate::call_span;
@@ -55,7 +58,6 @@ use crate::catch_up::CatchUp;
 use crate::egress::Egress;
 use crate::lookups::PendingLookups;
 use crate::report;
-use crate::traces::tap::{TappedProposal, TraceTap};
 use crate::trunks::{ToTrunks, TrunkSender};
 
 /// A message to a shard.
@@ -118,7 +120,7 @@ pub(crate) struct ShardParts {
     pub(crate) lookups: PendingLookups,
     pub(crate) push: Arc<crate::push::PushSender>,
     pub(crate) applications: Arc<Applications>,
-    pub(crate) rejected: Arc<crate::stats::rejected::RejectedCalls>,
+    pub(crate) rejected: Arc<holdline_history::stats::rejected::RejectedCalls>,
     pub(crate) media: Arc<crate::media::MediaHealth>,
     /// Observes the engine's inputs and outputs for tracing.
     pub(crate) tap: TraceTap,

@@ -8,6 +8,9 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use holdline_call::{CallCapacity, CallEngine, Directory, Input};
 use holdline_cluster::forward::Forwarder;
 use holdline_cluster::gossip::Gossip;
+use holdline_history::stats::StatsService;
+use holdline_history::stats::rejected::RejectedCalls;
+use holdline_history::traces::Traces;
 use holdline_model::{Millis, Name, NodeUp};
 use holdline_protect::disk::{DiskFill, DiskGuard};
 use holdline_protect::pressure::Pressure;
@@ -47,11 +50,8 @@ use crate::ownership::{self, ExclusiveAddresses, OwnershipProgress, SlotReconcil
 use crate::parked_sends::ParkedSends;
 use crate::push::PushSender;
 use crate::registrations::{self, Registrant, ToRegistrations};
+use crate::shard::tap::TraceTap;
 use crate::shard::{self, ShardParts, ToShard};
-use crate::stats::StatsService;
-use crate::stats::rejected::RejectedCalls;
-use crate::traces::Traces;
-use crate::traces::tap::TraceTap;
 use crate::trunks::{self, TrunkChannels, TrunkMonitor, TrunkSender};
 use crate::unanswered::{self, UnansweredRequests};
 
@@ -338,7 +338,7 @@ impl Switch {
                 applications: Arc::clone(&self.applications),
                 rejected: Arc::clone(&self.rejected),
                 media: Arc::clone(&self.media),
-                tap: TraceTap::new(&self.traces),
+                tap: TraceTap::new(&self.traces, raft.state(), Arc::clone(&self.config.borrow())),
                 lookups: PendingLookups::new(
                     parts.locator.clone(),
                     self.config.clone(),

@@ -12,13 +12,13 @@ use holdline_api::{
     RedirectBody, Reply,
 };
 use holdline_control::Control;
+use holdline_history::traces::Traces;
 use holdline_model::conference::JoinSettings;
 use holdline_model::program::{CallError, Dialect, Instructions, NewCall, Order, RequestKey, Verb};
 use holdline_model::tenant::DEFAULT_TENANT;
 use holdline_model::{CallId, Cause, EndReason, Name};
 use holdline_runtime::active_config::ActiveConfig;
 use holdline_runtime::clock::Clock;
-use holdline_switch::traces::Traces;
 use holdline_trace::{Observation, UnplacedCall, printable};
 use tokio::sync::watch;
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use holdline_api::kind::BadRequest;
 use holdline_api::{CdrSummaryApi, Problem, SummaryParams, SummaryView};
 use holdline_control::Control;
+use holdline_history::stats::StatsService;
 use holdline_model::{Calendar, Name};
 use holdline_runtime::active_config::ActiveConfig;
 use holdline_runtime::{Replica, ReplicaError};
@@ -13,7 +14,6 @@ use holdline_stats::{
     SummaryQuery,
 };
 use holdline_storage::CdrQuery;
-use holdline_switch::stats::StatsService;
 use tokio::sync::watch;
 
 use super::retention::lost_between;

@@ -8,10 +8,10 @@ use holdline_api::{
     StatsParams, StatsStep, StatsView,
 };
 use holdline_control::{Control, LoadHistory};
+use holdline_history::stats::StatsService;
 use holdline_model::Name;
 use holdline_runtime::ReplicaError;
 use holdline_stats::{Dimension, RECENT_MS, Resolution, StatsQuery, Subject};
-use holdline_switch::stats::StatsService;
 
 use crate::dispatch::Context;
 use crate::{Caller, params};

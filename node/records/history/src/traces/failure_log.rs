@@ -16,7 +16,7 @@ use tracing::info;
 
 /// The failure log of one shard.
 #[derive(Debug)]
-pub(super) struct FailureLog {
+pub struct FailureLog {
     lines: mpsc::Sender<FailedCall>,
     known: Meter,
     unknown: Meter,
@@ -39,13 +39,7 @@ impl FailureLog {
         Self { lines, known, unknown, recent: VecDeque::new(), suppressed: 0 }
     }
 
-    pub(super) fn ended(
-        &mut self,
-        now: Millis,
-        call: CallId,
-        from: Option<&Name>,
-        ending: &CallEnding,
-    ) {
+    pub fn ended(&mut self, now: Millis, call: CallId, from: Option<&Name>, ending: &CallEnding) {
         if !ending.is_failure() || self.recent.contains(&call) {
             return;
         }
@@ -64,7 +58,7 @@ impl FailureLog {
     }
 
     /// Counts a failed call that is not logged.
-    pub(super) fn suppress(&mut self) {
+    pub fn suppress(&mut self) {
         self.suppressed += 1;
         holdline_metrics::logs_dropped_total("rate_limit").increment(1);
     }

@@ -24,7 +24,7 @@ use tokio::sync::{Notify, watch};
 
 /// The counter of rejected calls that the dispatcher and the shards share.
 #[derive(Debug)]
-pub(crate) struct RejectedCalls {
+pub struct RejectedCalls {
     clock: Clock,
     pop: Name,
     config: watch::Receiver<Arc<ActiveConfig>>,
@@ -44,7 +44,7 @@ struct Uncommitted {
 
 impl RejectedCalls {
     /// Starts the task that commits the counts of this run of the node.
-    pub(crate) fn start(
+    pub fn start(
         runtime: &NodeRuntime,
         raft: RaftHandle,
         me: &NodeUp,
@@ -63,7 +63,7 @@ impl RejectedCalls {
         calls
     }
 
-    pub(crate) fn count(&self, call: &RejectedCall) {
+    pub fn count(&self, call: &RejectedCall) {
         let RejectedCall { tenant, trunk, called, route, reason, status, has_cdr, attempt } = call;
         if tenant.as_str() == SELFTEST_TENANT {
             return;

@@ -8,6 +8,7 @@ use holdline_call::{
     Authentication, CallEngine, DropReason, Event, Input, RejectReason, TransferOutcome,
     is_loopback_request,
 };
+use holdline_history::traces::{FailureLog, Traces};
 use holdline_model::balance::PAYMENT_REQUIRED;
 use holdline_model::limit::LimitRejection;
 use holdline_model::media::MediaState;
@@ -19,19 +20,19 @@ use holdline_model::{
 };
 use holdline_runtime::active_config::ActiveConfig;
 use holdline_sip::message::{Message, Method};
+use holdline_storage::StateReader;
 use holdline_trace::{
     AdmittedCall, CallEnding, Handover, LegQuality, Observation, RecoveredCall, TraceEvent,
     UnplacedCall, count_dropped,
 };
 
-use super::Traces;
-use super::failure_log::FailureLog;
 use super::shed_sample::ShedSample;
 
 /// The trace tap of one shard.
 #[derive(Debug)]
 pub(crate) struct TraceTap {
     traces: Arc<Traces>,
+    state: StateReader,
     config: Arc<ActiveConfig>,
     batch: Vec<(Millis, Observation)>,
     /// Whether the last observation is the message that the engine is handling.
@@ -60,17 +61,18 @@ pub(crate) struct TappedProposal {
 }
 
 impl TraceTap {
-    pub(crate) fn new(traces: &Arc<Traces>) -> Self {
+    pub(crate) fn new(traces: &Arc<Traces>, state: StateReader, config: Arc<ActiveConfig>) -> Self {
         Self {
             traces: Arc::clone(traces),
-            config: Arc::clone(&traces.config.borrow()),
+            state,
+            config,
             batch: Vec::new(),
             has_message: false,
             rejection: None,
             suspended: None,
             skips_next: false,
             shed: ShedSample::default(),
-            failures: FailureLog::new(traces.failed.clone()),
+            failures: traces.failure_log(),
         }
     }
 
@@ -114,7 +116,7 @@ impl TraceTap {
             return;
         }
         if let Some((reason, label)) = self.rejection.take()
-            && let Some((trace, status)) = self.traces.reader.keys.rejected_invite(flow, bytes)
+            && let Some((trace, status)) = self.traces.keys().rejected_invite(flow, bytes)
         {
             let trunk = engine.trunk(flow);
             let ending = CallEnding::rejected(Cause { reason, status, text: label.into() });
@@ -135,7 +137,7 @@ impl TraceTap {
         let tag =
             tag.filter(|_| *message.method() == Method::Info && !message.body().is_empty())?;
         let call = CallIdentifier::from_tag(tag.as_bytes())?.call;
-        self.traces.state.call(call).ok()?.filter(|record| record.is_recording_paused())?;
+        self.state.call(call).ok()?.filter(|record| record.is_recording_paused())?;
         let mut bytes = message.bytes().to_vec();
         let head = bytes.windows(4).position(|four| four == b"\r\n\r\n").map_or(0, |at| at + 4);
         bytes
@@ -174,14 +176,14 @@ impl TraceTap {
             _ => return false,
         };
         cause.reason == EndReason::AdminHangup
-            && self.traces.state.limits(|table| table.is_ending(command.call)).unwrap_or(false)
+            && self.state.limits(|table| table.is_ending(command.call)).unwrap_or(false)
     }
 
     fn final_quality(&self, engine: &CallEngine, command: &CallCommand) -> Option<Vec<LegQuality>> {
         let ends = matches!(command.change, CallChange::End(_) | CallChange::Fail(_));
         let call = (ends && self.config.shared.trace.enabled).then_some(command.call)?;
         let record = engine.record(call).filter(|record| record.media.is_some())?;
-        let learned = self.traces.state.keyed::<MediaState>(&MediaState::key(call)).ok()??;
+        let learned = self.state.keyed::<MediaState>(&MediaState::key(call)).ok()??;
         Some(LegQuality::all(&record, &learned))
     }
 
@@ -432,7 +434,7 @@ impl TraceTap {
         epoch: Epoch,
         calls: Vec<RecoveredCall>,
     ) {
-        let history = self.traces.state.slot(slot).map(|slot| slot.history).unwrap_or_default();
+        let history = self.state.slot(slot).map(|slot| slot.history).unwrap_or_default();
         let mut owners = history.iter().rev().skip_while(|span| span.epoch > epoch);
         let Some(ours) = owners.next() else { return };
         let handover = Handover { from: owners.next().unwrap_or(ours).node, reason: ours.reason };

@@ -7,7 +7,7 @@ use holdline_model::rejected::{RejectedCounts, RejectedGroup};
 use holdline_model::{Millis, Name};
 use holdline_stats::{Carriers, Dimension, OTHER, Seizure, SeizureOutcome};
 
-use crate::report::CUSTOMERS;
+use super::CUSTOMERS;
 
 /// The metric series of each dimension. Peers control status codes and destinations, so the number
 /// of series is limited.

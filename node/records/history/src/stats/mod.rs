@@ -7,7 +7,7 @@ mod batch;
 mod expiry;
 mod fold;
 mod meters;
-pub(crate) mod rejected;
+pub mod rejected;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -23,6 +23,9 @@ use holdline_stats::{Anomaly, Carriers, Coverage, RECENT_MS, RejectedShare, Stat
 use holdline_storage::{StateError, StateReader};
 use tokio::sync::{Mutex, watch};
 use tokio_util::task::TaskTracker;
+
+/// The value of the label `trunk` that stands for all trunks of customers.
+pub const CUSTOMERS: &str = "customers";
 
 /// A failure to update or query the statistics.
 #[derive(Debug, thiserror::Error)]
@@ -61,7 +64,7 @@ pub struct StatsService {
 
 impl StatsService {
     /// Starts the task that aggregates CDRs.
-    pub(crate) fn start(
+    pub fn start(
         runtime: &NodeRuntime,
         state: StateReader,
         config: watch::Receiver<Arc<ActiveConfig>>,

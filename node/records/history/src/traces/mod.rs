@@ -3,8 +3,6 @@
 //!
 //! | module | purpose | runs on |
 //! |---|---|---|
-//! | `tap` | observes a shard's inputs and outputs | the shard |
-//! | `shed_sample` | selects the traced calls among those rejected for overload | the shard |
 //! | `failure_log` | logs one line per failed call | a task, since logging may block |
 //! | `recording` | runs the recorder five times a second | one task |
 //! | `disk` | writes the ring | a thread, so that a hung disk blocks nothing |
@@ -19,8 +17,6 @@ mod disk;
 mod erasure;
 mod failure_log;
 mod recording;
-mod shed_sample;
-pub(crate) mod tap;
 
 use std::io;
 use std::sync::Arc;
@@ -44,6 +40,7 @@ use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 use tokio_util::task::TaskTracker;
 
 use self::disk::RingJob;
+pub use self::failure_log::FailureLog;
 
 /// This node's traces.
 #[derive(Debug)]
@@ -79,7 +76,7 @@ struct UnwrittenLoss(Mutex<Option<TraceLoss>>);
 
 impl Traces {
     /// Starts recording.
-    pub(crate) fn start(
+    pub fn start(
         runtime: &NodeRuntime,
         state: StateReader,
         config: watch::Receiver<Arc<ActiveConfig>>,
@@ -140,7 +137,7 @@ impl Traces {
     }
 
     /// Queues the observations of one shard iteration, or drops them if the queue is full.
-    fn offer(&self, turn: &mut Vec<(Millis, Observation)>) {
+    pub fn offer(&self, turn: &mut Vec<(Millis, Observation)>) {
         let Some(&(at, _)) = turn.last() else { return };
         let offset = self.clock.read().offset;
         let at = offset.to_utc(at);
@@ -156,6 +153,16 @@ impl Traces {
         count_dropped("queue", turn.len());
         self.loss.add(TraceLoss { from: at, until: at });
         turn.clear();
+    }
+
+    /// Returns the keys with which traces are found and encrypted.
+    pub const fn keys(&self) -> &TraceKeys {
+        &self.reader.keys
+    }
+
+    /// Returns a failure log for one shard.
+    pub fn failure_log(&self) -> FailureLog {
+        FailureLog::new(self.failed.clone())
     }
 
     fn options(&self) -> TraceOptions {
