@@ -74,9 +74,11 @@ pub(crate) async fn start<M: Machine>(
     let mut loader = ConfigLoader::new(config, locator.has_dns(), raft.state());
     let active = watch::Sender::new(loader.load(None));
     let undelivered = ports.sockets().undelivered();
+    let forwarder = Forwarder::new(forwarding, tasks.clone(), halt.clone());
+    let replica = Replica::new(runtime, raft.clone(), forwarder.clone());
     let parts = SwitchParts {
-        raft: raft.clone(),
-        forwarder: Forwarder::new(forwarding, tasks.clone(), halt.clone()),
+        replica: replica.clone(),
+        forwarder,
         gossip: Arc::clone(&gossip),
         ports,
         locator,
@@ -91,7 +93,6 @@ pub(crate) async fn start<M: Machine>(
     };
     let switch = Switch::start(runtime, &parts)?;
 
-    let replica = Replica::new(runtime, raft.clone(), parts.forwarder.clone());
     let outbox = holdline_delivery::start(
         runtime,
         &replica,

@@ -13,19 +13,19 @@ use std::time::Duration;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use holdline_call::Input;
-use holdline_raft::RaftHandle;
+use holdline_runtime::Replica;
 
 /// The requests of one shard that are waiting for a read barrier.
 pub(crate) struct CatchUp {
-    raft: RaftHandle,
+    replica: Replica,
     /// Tickets that arrived after the current barrier started.
     next: Vec<u64>,
     in_flight: Option<BoxFuture<'static, (Vec<u64>, bool)>>,
 }
 
 impl CatchUp {
-    pub(crate) const fn new(raft: RaftHandle) -> Self {
-        Self { raft, next: Vec::new(), in_flight: None }
+    pub(crate) const fn new(replica: Replica) -> Self {
+        Self { replica, next: Vec::new(), in_flight: None }
     }
 
     /// Requests a read barrier. [`CatchUp::ready`] reports its completion.
@@ -38,8 +38,8 @@ impl CatchUp {
 
     fn start_barrier(&mut self) {
         let tickets = mem::take(&mut self.next);
-        let raft = self.raft.clone();
-        let in_flight = async move { (tickets, caught_up(&raft, TIMEOUT).await) };
+        let replica = self.replica.clone();
+        let in_flight = async move { (tickets, replica.catch_up(TIMEOUT).await) };
         self.in_flight = Some(in_flight.boxed());
     }
 
@@ -54,15 +54,6 @@ impl CatchUp {
         }
         tickets.into_iter().map(|ticket| Input::CaughtUp { ticket, is_current }).collect()
     }
-}
-
-/// Waits until this node has applied everything that is committed now. Returns false on failure or
-/// timeout.
-pub(crate) async fn caught_up(raft: &RaftHandle, within: Duration) -> bool {
-    let is_current = raft.linearize(within).await.is_ok();
-    let outcome = if is_current { "ok" } else { "failed" };
-    holdline_metrics::read_barriers_total(outcome).increment(1);
-    is_current
 }
 
 /// Longer than an election within a PoP, and much shorter than a caller's timeout.

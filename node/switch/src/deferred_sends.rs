@@ -13,12 +13,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdline_model::{Flow, WaitQueue};
-use holdline_raft::RaftHandle;
+use holdline_runtime::Replica;
 use holdline_sip::message::Message;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
-
-use crate::catch_up;
 
 /// A message whose connection is gone.
 #[derive(Debug)]
@@ -54,13 +52,13 @@ impl DeferredSends {
 
     /// Passes each message to `send` after a read barrier that began after it was queued. Runs until
     /// it is dropped.
-    pub(crate) async fn run(&self, raft: &RaftHandle, send: impl Fn(&Stranded)) {
+    pub(crate) async fn run(&self, replica: &Replica, send: impl Fn(&Stranded)) {
         loop {
             self.pushed.notified().await;
             let count = self.queue.lock().len();
             if count > 0 {
                 // Without a quorum, use the local state, because no other node would send them.
-                catch_up::caught_up(raft, MAX_DELAY).await;
+                replica.catch_up(MAX_DELAY).await;
             }
             for stranded in (0..count).map_while(|_| self.queue.lock().pop(&())) {
                 send(&stranded);

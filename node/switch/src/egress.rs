@@ -8,8 +8,8 @@ use bytes::Bytes;
 use holdline_cluster::forward::{Forwarder, MAX_HOPS};
 use holdline_leg::TrunkHosts;
 use holdline_model::{Flow, Millis, NodeId, Transport};
-use holdline_raft::RaftHandle;
 use holdline_routing::{Listeners, Trunk, TrunkRole};
+use holdline_runtime::Replica;
 use holdline_runtime::active_config::ActiveConfig;
 use holdline_runtime::names::KnownNames;
 use holdline_runtime::table::SharedTable;
@@ -145,8 +145,8 @@ impl Egress {
     }
 
     /// Sends the deferred messages, each after its read barrier. Runs until it is dropped.
-    pub(crate) async fn run_deferred(self, raft: RaftHandle) {
-        self.deferred.run(&raft, |stranded| self.send_deferred(stranded)).await;
+    pub(crate) async fn run_deferred(self, replica: Replica) {
+        self.deferred.run(&replica, |stranded| self.send_deferred(stranded)).await;
     }
 
     fn send_deferred(&self, stranded: &Stranded) {

@@ -21,8 +21,9 @@ use holdline_model::{
     CallChange, CallCommand, Cdr, Command, Epoch, Format, Millis, OwnerSpan, Reply, SlotId,
     SlotRecord, TransferReason, limits,
 };
-use holdline_raft::{RaftHandle, offload};
+use holdline_raft::RaftHandle;
 use holdline_routing::Addresses;
+use holdline_runtime::Replica;
 use holdline_runtime::clock::Clock;
 use holdline_sip::message::{Message, Method, ReceivedRequest};
 use holdline_storage::{CdrSpool, StateError};
@@ -30,7 +31,6 @@ use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
-use tokio_util::task::TaskTracker;
 use tracing::{error, warn};
 
 use crate::egress::Egress;
@@ -281,14 +281,8 @@ impl IsolatedCalls {
 }
 
 /// Spools the CDRs of these calls, and commits them in order, also those of an earlier process.
-pub(crate) async fn commit_cdrs(
-    node: holdline_model::NodeId,
-    raft: RaftHandle,
-    tasks: TaskTracker,
-    mut cdrs: mpsc::Receiver<Cdr>,
-) {
-    let state = raft.state();
-    let spool = match offload(&tasks, move || state.cdr_spool()).await {
+pub(crate) async fn commit_cdrs(replica: Replica, mut cdrs: mpsc::Receiver<Cdr>) {
+    let spool = match replica.run(|state| state.cdr_spool()).await {
         Ok(Ok(spool)) => Arc::new(Mutex::new(spool)),
         Ok(Err(error)) => {
             return error!(event = "cdr.not_spooled", %error, "cannot read the spooled CDRs");
@@ -300,7 +294,7 @@ pub(crate) async fn commit_cdrs(
         while let Some(cdr) = cdrs.recv().await {
             let call = cdr.call;
             let has_space = spool.lock().waiting().len() < MAX_SPOOLED;
-            if !has_space || !change(&spool, &tasks, move |spool| spool.push(cdr)).await {
+            if !has_space || !change(&spool, &replica, move |spool| spool.push(cdr)).await {
                 error!(event = "cdr.not_spooled", %call, "the CDR of an emergency call is lost");
             }
             spooled.notify_one();
@@ -312,11 +306,11 @@ pub(crate) async fn commit_cdrs(
                 spooled.notified().await;
                 continue;
             };
-            let command = Command::IsolatedCdr(node, Box::new(cdr));
-            let is_committed = !raft.is_cut_off()
-                && raft.state().format() >= Format::V2
-                && matches!(raft.propose(&command).await, Ok(Reply::At(_)));
-            if !is_committed || !change(&spool, &tasks, |spool| spool.pop(1)).await {
+            let command = Command::IsolatedCdr(replica.node, Box::new(cdr));
+            let is_committed = !replica.raft.is_cut_off()
+                && replica.state.format() >= Format::V2
+                && replica.commit(&command).await.is_ok();
+            if !is_committed || !change(&spool, &replica, |spool| spool.pop(1)).await {
                 sleep(IDLE_POLL).await;
             }
         }
@@ -330,9 +324,9 @@ pub(crate) async fn commit_cdrs(
 /// Changes the spool on a blocking thread. Returns whether that has succeeded.
 async fn change(
     spool: &Arc<Mutex<CdrSpool>>,
-    tasks: &TaskTracker,
+    replica: &Replica,
     work: impl FnOnce(&mut CdrSpool) -> Result<(), StateError> + Send + 'static,
 ) -> bool {
     let spool = Arc::clone(spool);
-    matches!(offload(tasks, move || work(&mut spool.lock())).await, Ok(Ok(())))
+    replica.read(move |_| work(&mut spool.lock())).await.is_ok()
 }

@@ -9,12 +9,10 @@ use std::time::Duration;
 
 use holdline_call::Keepalives;
 use holdline_model::{Flow, LocationRecord, Millis, Transport};
-use holdline_raft::RaftHandle;
+use holdline_runtime::Replica;
 use holdline_runtime::active_config::ActiveConfig;
-use holdline_runtime::clock::Clock;
 use tokio::sync::watch;
 use tokio::time::MissedTickBehavior;
-use tokio_util::task::TaskTracker;
 
 use crate::egress::Egress;
 use crate::push::PushSender;
@@ -24,36 +22,33 @@ const STEP: Duration = Duration::from_millis(100);
 
 #[derive(Debug)]
 pub(crate) struct KeepaliveSender {
-    pub(crate) raft: RaftHandle,
+    pub(crate) replica: Replica,
     pub(crate) egress: Egress,
-    pub(crate) clock: Clock,
     pub(crate) config: watch::Receiver<Arc<ActiveConfig>>,
     pub(crate) push: Arc<PushSender>,
-    pub(crate) tasks: TaskTracker,
 }
 
 impl KeepaliveSender {
     /// Runs until it is dropped.
     pub(crate) async fn run(self) {
-        self.clock.wait_until_set().await;
+        self.replica.clock.wait_until_set().await;
         let mut walk = Keepalives::default();
         let mut held = BTreeSet::new();
         let mut steps = tokio::time::interval(STEP);
         steps.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             steps.tick().await;
-            let state = self.raft.state();
-            let now = self.clock.now();
-            let total = state.registrar_totals().bindings;
+            let now = self.replica.clock.now();
+            let total = self.replica.state.registrar_totals().bindings;
             walk.options = self.config.borrow().shared.registrar.keepalive;
             let mut page = Vec::new();
             match walk.due(now, total) {
                 Some(_) if total == 0 => walk.visited(0, None),
                 Some((after, count)) => {
-                    let read = move || state.locations(after.as_ref(), count);
+                    let read =
+                        self.replica.read(move |state| state.locations(after.as_ref(), count));
                     // An unreadable page ends the pass. Calls to those users report the error.
-                    let read = holdline_raft::offload(&self.tasks, read).await;
-                    let read = read.ok().and_then(Result::ok).unwrap_or_default();
+                    let read = read.await.unwrap_or_default();
                     walk.visited(count, read.next);
                     page = read.locations;
                 }
@@ -112,8 +107,8 @@ impl KeepaliveSender {
             let table = self.egress.table.load();
             let owner = table.slot_of_aor(aor.as_str()).and_then(|slot| table.ownership(slot));
             if owner.is_some_and(|ownership| ownership.owner == self.egress.me)
-                && self.raft.lease().is_valid(self.clock.monotonic())
-                && let Ok(Some(user)) = self.raft.state().user(aor)
+                && self.replica.raft.lease().is_valid(self.replica.clock.monotonic())
+                && let Ok(Some(user)) = self.replica.state.user(aor)
             {
                 self.push.refresh(user.tenant, aor, to, by);
             }

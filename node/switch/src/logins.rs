@@ -11,9 +11,8 @@ use std::time::Duration;
 use holdline_call::LoginCounts;
 use holdline_model::limit::{CustomerCommand, LoginReport, TrunkPeers};
 use holdline_model::limits::MAX_REPORTED_LOGINS;
-use holdline_model::{Command, Name, NodeId, Reply};
-use holdline_raft::RaftHandle;
-use holdline_runtime::clock::Clock;
+use holdline_model::{Command, Name};
+use holdline_runtime::Replica;
 use holdline_storage::StateReader;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -57,20 +56,21 @@ impl LoginCounter {
     }
 
     /// Commits the pending failures and addresses until the node stops.
-    pub(crate) async fn run(self: Arc<Self>, node: NodeId, raft: RaftHandle, clock: Clock) {
+    pub(crate) async fn run(self: Arc<Self>, replica: Replica) {
         loop {
             let (failures, peers) = self.batch();
             if failures.is_empty() && peers.is_empty() {
                 self.changed.notified().await;
                 continue;
             }
-            let report = LoginReport { node, at: clock.now(), failures, peers };
+            let report =
+                LoginReport { node: replica.node, at: replica.clock.now(), failures, peers };
             let command = Command::Customer(Box::new(CustomerCommand::Logins(report.clone())));
-            let outcome = raft.propose(&command).await;
+            let outcome = replica.commit(&command).await;
             tokio::time::sleep(REPORT_INTERVAL).await;
             // A batch with an unknown outcome is repeated, which errs on the strict side.
-            if let Ok(Reply::At(index)) = outcome {
-                while raft.applied_index().is_none_or(|applied| applied < index) {
+            if let Ok(index) = outcome {
+                while replica.raft.applied_index().is_none_or(|applied| applied < index) {
                     tokio::time::sleep(REPORT_INTERVAL).await;
                 }
                 self.remove(&report);

@@ -27,9 +27,9 @@ use holdline_model::{
     Command, Epoch, Millis, Name, NodeId, NodeUp, Outage, ServiceHistory, SlotId, SlotRecord,
     TransferReason,
 };
-use holdline_raft::{Action, AppliedEffect, Impairment, Lease, RaftHandle, Subscription};
+use holdline_raft::{Action, AppliedEffect, Impairment, Lease, Subscription};
 use holdline_routing::Listeners;
-use holdline_runtime::clock::Clock;
+use holdline_runtime::Replica;
 use holdline_runtime::pulse::Pulse;
 use holdline_runtime::table::{SharedTable, concerns_slots};
 use holdline_storage::StateReader;
@@ -38,7 +38,6 @@ use holdline_transport::virtual_ip::VirtualIps;
 use holdline_transport::{ListenerTransports, Ports};
 use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
-use tokio_util::task::TaskTracker;
 use tracing::{error, info, warn};
 
 use crate::gaps::{GapWatch, Sighting};
@@ -53,8 +52,7 @@ use crate::unacquired::Unacquired;
 pub(crate) struct SlotReconciler {
     pub(crate) me: NodeId,
     pub(crate) announcement: NodeUp,
-    pub(crate) raft: RaftHandle,
-    pub(crate) state: StateReader,
+    pub(crate) replica: Replica,
     pub(crate) lease: Lease,
     pub(crate) table: SharedTable,
     pub(crate) forwarder: Forwarder,
@@ -70,8 +68,6 @@ pub(crate) struct SlotReconciler {
     pub(crate) overlap: Duration,
     pub(crate) ports: Ports,
     pub(crate) config: watch::Receiver<Arc<holdline_runtime::active_config::ActiveConfig>>,
-    pub(crate) clock: Clock,
-    pub(crate) tasks: TaskTracker,
     pub(crate) progress: watch::Sender<OwnershipProgress>,
     /// Stops the node with an error message.
     pub(crate) failed: mpsc::Sender<String>,
@@ -177,12 +173,12 @@ pub(crate) async fn run(reconciler: SlotReconciler, stop: CancellationToken) {
     let mut holdings = OwnedSlots::default();
     let mut sent = SentToShards::default();
     let mut announced: Option<Instant> = None;
-    let mut checked_at = reconciler.clock.monotonic();
-    let mut applied = reconciler.raft.subscribe();
-    let notify = notify_calls(reconciler.raft.subscribe(), reconciler.shards.clone());
-    reconciler.tasks.spawn(stop.clone().run_until_cancelled_owned(notify));
-    let watched = report_watched(reconciler.raft.subscribe(), reconciler.shards.clone());
-    reconciler.tasks.spawn(stop.clone().run_until_cancelled_owned(watched));
+    let mut checked_at = reconciler.replica.clock.monotonic();
+    let mut applied = reconciler.replica.raft.subscribe();
+    let notify = notify_calls(reconciler.replica.raft.subscribe(), reconciler.shards.clone());
+    reconciler.replica.tasks.spawn(stop.clone().run_until_cancelled_owned(notify));
+    let watched = report_watched(reconciler.replica.raft.subscribe(), reconciler.shards.clone());
+    reconciler.replica.tasks.spawn(stop.clone().run_until_cancelled_owned(watched));
     reconciler.reconcile(&mut holdings, &mut sent).await;
     loop {
         tokio::select! {
@@ -212,35 +208,35 @@ pub(crate) async fn run(reconciler: SlotReconciler, stop: CancellationToken) {
 impl SlotReconciler {
     /// Returns whether the replicated state contains this incarnation.
     fn is_live(&self) -> bool {
-        let me = self.state.node(self.me);
+        let me = self.replica.state.node(self.me);
         me.is_some_and(|record| record.incarnation == self.announcement.incarnation)
     }
 
     /// Returns how long to sleep: at most until the lease expires. There is no notification when a
     /// lease starts, so that is polled.
     fn pause(&self) -> Duration {
-        let now = self.clock.monotonic();
+        let now = self.replica.clock.monotonic();
         let left = self.lease.valid_until().map(|end| end.saturating_duration_since(now));
         left.unwrap_or_default().clamp(LEASE_POLL, STEADY_POLL)
     }
 
     /// Proposes this incarnation's announcement until it is committed.
     fn announce(&self, announced: &mut Option<Instant>) {
-        let now = self.clock.monotonic();
+        let now = self.replica.clock.monotonic();
         let waiting =
             announced.is_some_and(|at| now.saturating_duration_since(at) < ANNOUNCE_EVERY);
         if waiting
-            || !self.clock.is_set()
+            || !self.replica.clock.is_set()
             || self.is_live()
-            || self.raft.leadership().borrow().leader.is_none()
+            || self.replica.raft.leadership().borrow().leader.is_none()
         {
             return;
         }
         *announced = Some(now);
-        let raft = self.raft.clone();
-        let at = self.clock.now();
+        let raft = self.replica.raft.clone();
+        let at = self.replica.clock.now();
         let command = Command::NodeUp(Box::new(NodeUp { at, ..self.announcement.clone() }));
-        self.tasks.spawn(async move {
+        self.replica.tasks.spawn(async move {
             if let Err(error) = raft.propose(&command).await {
                 warn!(
                     event = "node.announce_failed", %error,
@@ -253,7 +249,7 @@ impl SlotReconciler {
     /// Declines the lease while the SIP interface is down or the node has no usable configuration, so
     /// that other nodes take over the slots even though the cluster network works.
     fn follow_interface(&self, checked_at: &mut Instant) {
-        let now = self.clock.monotonic();
+        let now = self.replica.clock.monotonic();
         if now.saturating_duration_since(*checked_at) < INTERFACE_POLL {
             return;
         }
@@ -278,7 +274,7 @@ impl SlotReconciler {
 
     /// Passes the recent outages to the shards if they have changed.
     async fn follow_outages(&self, known: &mut KnownOutages) {
-        let read = self.state.keyed::<ServiceHistory>(&[]);
+        let read = self.replica.state.keyed::<ServiceHistory>(&[]);
         let was_unreadable = std::mem::replace(&mut known.is_unreadable, read.is_err());
         match read.map(|history| history.unwrap_or_default().outages) {
             Ok(outages) if *outages != *known.recent => {
@@ -295,8 +291,8 @@ impl SlotReconciler {
     /// Observes whether each address is served, and passes the gaps to the shards if they have changed.
     async fn follow_gaps(&self, known: &mut KnownGaps) {
         let table = self.table.load();
-        let now = self.clock.now();
-        let may_hold = self.exclusive.leased(self.clock.monotonic()).is_some();
+        let now = self.replica.clock.now();
+        let may_hold = self.exclusive.leased(self.replica.clock.monotonic()).is_some();
         for addr in table.addresses() {
             let Some(holder) = table.holder_of(addr) else { continue };
             let may_be_served = if holder == self.me {
@@ -305,19 +301,20 @@ impl SlotReconciler {
                 // If there is no leader, the holder has had to let go as well.
                 (may_hold || table.is_fixed(addr)) && !table.unacquired().contains(&addr)
             };
-            let heard = if may_be_served { self.raft.heard_at(holder) } else { None };
+            let heard = if may_be_served { self.replica.raft.heard_at(holder) } else { None };
             let uncommitted_since = (self.cluster.borrow().live.get(&holder))
                 .and_then(|member| member.status.load.uncommitted_since);
             let sighting = Sighting {
                 holder,
                 uncommitted_since,
-                heard_at: heard.map(|(at, _)| self.clock.at(at).unwrap_or(now)),
+                heard_at: heard.map(|(at, _)| self.replica.clock.at(at).unwrap_or(now)),
                 stalled_ms: heard.map_or(0, |(_, stalled)| Millis::from(stalled).0),
             };
             known.watch.observe(now, addr, sighting, |former| {
-                let slot = table.generation_of(addr).and_then(|(slot, _)| self.state.slot(slot));
+                let slot =
+                    table.generation_of(addr).and_then(|(slot, _)| self.replica.state.slot(slot));
                 let reason = slot.and_then(|slot| Some(slot.history.last()?.reason));
-                reason == Some(TransferReason::Failure) && !self.raft.has_exited(former)
+                reason == Some(TransferReason::Failure) && !self.replica.raft.has_exited(former)
             });
         }
         let gaps = known.watch.gaps(now);
@@ -335,13 +332,13 @@ impl SlotReconciler {
         let reported = others.flat_map(|(node, member)| {
             member.status.load.unacquired.iter().map(|addr| (*node, *addr))
         });
-        known.update(self.clock.monotonic(), self.me, &missing, reported)
+        known.update(self.replica.clock.monotonic(), self.me, &missing, reported)
     }
 
     /// Passes the revocations of reservations to the shards if they have changed. If the state cannot be
     /// read, a call still finds a lower limit at its next renewal.
     async fn follow_revocations(&self, sent: &mut Arc<BTreeMap<Name, u64>>) {
-        let read = self.state.limits(|table| table.accounts().revocations()).ok();
+        let read = self.replica.state.limits(|table| table.accounts().revocations()).ok();
         if let Some(revocations) = read.filter(|revocations| *revocations != **sent) {
             *sent = Arc::new(revocations);
             let sent = &*sent;
@@ -350,8 +347,8 @@ impl SlotReconciler {
     }
 
     async fn reconcile(&self, holdings: &mut OwnedSlots, sent: &mut SentToShards) {
-        let slots = self.state.slots();
-        let nodes = self.state.nodes();
+        let slots = self.replica.state.slots();
+        let nodes = self.replica.state.nodes();
         let is_live = self.is_live();
         self.table.publish(SlotTable::new(&slots, &nodes).with_unacquired(sent.unacquired.all()));
         // Read after the slots, so that it includes an outage that was recorded with their move.
@@ -381,7 +378,7 @@ impl SlotReconciler {
 
     /// Passes each gained slot to its shard as soon as its calls are loaded.
     async fn gain(&self, gains: &[(SlotId, Epoch, TransferReason)]) {
-        let seen = self.clock.monotonic();
+        let seen = self.replica.clock.monotonic();
         self.take_addresses().await;
         // Report the addresses now, because loading the calls can take long.
         self.follow_lease();
@@ -486,7 +483,7 @@ impl SlotReconciler {
     /// Notifies the shards if the addresses whose media is overloaded have changed. A call's owner need
     /// not hold its anchor, so those of the other nodes count too.
     async fn follow_relays(&self, known: &mut Arc<Overloads>) {
-        self.media.check_overload(self.clock.monotonic());
+        self.media.check_overload(self.replica.clock.monotonic());
         let found = self.overloads();
         if **known != found {
             *known = Arc::new(found);
@@ -549,14 +546,13 @@ impl SlotReconciler {
         reason: TransferReason,
         seen: Instant,
     ) -> Option<(SlotId, ToShard)> {
-        let state = self.state.clone();
         let is_traced = self.config.borrow().shared.trace.enabled;
-        let read = move || -> Result<ToShard, String> {
-            let (calls, traced) = load_calls(&state, slot, is_traced)?;
+        let read = move |state: &StateReader| -> Result<ToShard, String> {
+            let (calls, traced) = load_calls(state, slot, is_traced)?;
             let standalone = state.standalone_of_slot(slot).map_err(|error| error.to_string())?;
             Ok(ToShard::Gained { slot, epoch, reason, calls, traced, standalone, seen })
         };
-        let read = holdline_raft::offload(&self.tasks, read).await;
+        let read = self.replica.run(read).await;
         match read {
             Ok(Ok(gained)) => Some((slot, gained)),
             Ok(Err(error)) => {
@@ -598,7 +594,7 @@ impl SlotReconciler {
     /// that no other node can take. Returns the requested addresses.
     fn follow_lease(&self) -> BTreeSet<SocketAddr> {
         let is_live = self.progress.borrow().is_live;
-        let now = self.clock.monotonic();
+        let now = self.replica.clock.monotonic();
         let leased = self.exclusive.leased(now);
         let may = leased.is_some();
         let wanted = leased.unwrap_or_else(|| self.exclusive.fixed());
@@ -618,9 +614,9 @@ impl SlotReconciler {
         let missing = wanted.difference(&self.virtual_ips.held().borrow()).count();
         let elsewhere = self.virtual_ips.conflicts().len();
         self.progress.send_if_modified(|progress| progress.set_addresses(missing, elsewhere, now));
-        let bindings = self.state.registrar_totals().bindings;
+        let bindings = self.replica.state.registrar_totals().bindings;
         holdline_metrics::registrar_bindings().set(u32::try_from(bindings).unwrap_or(u32::MAX));
-        if let Ok(count) = self.state.limits(|table| table.users().subscriptions()) {
+        if let Ok(count) = self.replica.state.limits(|table| table.users().subscriptions()) {
             holdline_metrics::subscriptions().set(count);
         }
         holdline_metrics::lease_held().set(if is_live && self.lease.is_valid(now) {
@@ -635,7 +631,7 @@ impl SlotReconciler {
     /// because the lease may return, and peers behind a NAT are unreachable without them.
     fn is_lease_recent(&self) -> bool {
         let ended = self.lease.valid_until();
-        let gone = ended.map(|end| self.clock.monotonic().saturating_duration_since(end));
+        let gone = ended.map(|end| self.replica.clock.monotonic().saturating_duration_since(end));
         gone.is_some_and(|gone| gone < CONNECTIONS_WAIT)
     }
 

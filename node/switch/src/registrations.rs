@@ -9,13 +9,12 @@ use std::time::Duration;
 
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
-use holdline_model::{Command, Flow, Name, Reply, SetTrunkRegistration, TrunkRegistration};
-use holdline_raft::RaftHandle;
+use holdline_model::{Command, Flow, Name, SetTrunkRegistration, TrunkRegistration};
 use holdline_routing::{
     RegistrationOutcome, RegistrationOutput, Registrations, Site, Surroundings,
 };
+use holdline_runtime::Replica;
 use holdline_runtime::active_config::ActiveConfig;
-use holdline_runtime::clock::Clock;
 use holdline_runtime::names::KnownNames;
 use holdline_sip::message::Message;
 use holdline_storage::StateReader;
@@ -42,9 +41,8 @@ pub fn stored(state: &StateReader) -> Option<Vec<TrunkRegistration>> {
 
 #[derive(Debug)]
 pub(crate) struct Registrant {
-    pub(crate) raft: RaftHandle,
+    pub(crate) replica: Replica,
     pub(crate) egress: Egress,
-    pub(crate) clock: Clock,
     pub(crate) names: KnownNames,
     pub(crate) config: watch::Receiver<Arc<ActiveConfig>>,
 }
@@ -52,7 +50,7 @@ pub(crate) struct Registrant {
 impl Registrant {
     /// Runs until it is dropped.
     pub(crate) async fn run(self, mut inbox: mpsc::Receiver<ToRegistrations>, seed: [u8; 32]) {
-        self.clock.wait_until_set().await;
+        self.replica.clock.wait_until_set().await;
         let mut core = Registrations::new(self.surroundings(), seed);
         // Each registration has at most one proposal in flight.
         let mut proposals = FuturesUnordered::new();
@@ -66,19 +64,19 @@ impl Registrant {
                 Some((command, index)) = proposals.next() => {
                     let (command, index): (Box<SetTrunkRegistration>, Option<u64>) = (command, index);
                     last_index = last_index.max(index.unwrap_or(0));
-                    core.decided(self.clock.now(), &command, index.is_some());
+                    core.decided(self.replica.clock.now(), &command, index.is_some());
                 }
                 Some((flow, message)) = inbox.recv() => match message.is_request() {
-                    true => core.unsent(self.clock.now(), &message),
-                    false => core.response(self.clock.now(), flow, &message),
+                    true => core.unsent(self.replica.clock.now(), &message),
+                    false => core.response(self.replica.clock.now(), flow, &message),
                 },
                 _ = poll.tick() => {
-                    if self.raft.applied_index().unwrap_or(0) >= last_index {
+                    if self.replica.raft.applied_index().unwrap_or(0) >= last_index {
                         self.reconcile(&mut core, &mut reported);
                     }
                 }
             }
-            if !self.raft.lease().is_valid(self.clock.monotonic()) {
+            if !self.replica.raft.lease().is_valid(self.replica.clock.monotonic()) {
                 core.suspend();
             }
             while let Some(output) = core.poll() {
@@ -96,12 +94,12 @@ impl Registrant {
         &self,
         command: Box<SetTrunkRegistration>,
     ) -> (Box<SetTrunkRegistration>, Option<u64>) {
-        let reply = self.raft.propose(&Command::TrunkRegistration(command.clone())).await;
-        (command, reply.ok().and_then(Reply::entry).and_then(Result::ok))
+        let index = self.replica.commit(&Command::TrunkRegistration(command.clone())).await;
+        (command, index.ok())
     }
 
     fn reconcile(&self, core: &mut Registrations, reported: &mut BTreeMap<Name, u32>) {
-        let state = self.raft.state();
+        let state = self.replica.state.clone();
         let version = self.config.borrow().version;
         // A configuration that is not the newest may lack a trunk that another node has registered.
         if state.config().is_none_or(|newest| newest.version != version) {
@@ -114,7 +112,7 @@ impl Registrant {
             return core.set_routing(Arc::clone(&self.config.borrow().routing));
         }
         let env = self.surroundings();
-        let now = self.clock.now();
+        let now = self.replica.clock.now();
         let Some(stored) = stored(&state) else { return };
         reported.values_mut().for_each(|count| *count = 0);
         for trunk in env.routing.trunks().iter().filter(|trunk| trunk.policy.account.is_some()) {
@@ -134,7 +132,7 @@ impl Registrant {
         let table = self.egress.table.load();
         let me = self.egress.me;
         let config = Arc::clone(&self.config.borrow());
-        let nodes = self.raft.state().nodes();
+        let nodes = self.replica.state.nodes();
         let node = |id| nodes.iter().find(|node| node.node == id);
         let mut addresses: Vec<_> = table.addresses().into_iter().collect();
         addresses.retain(|address| !table.rejects_new_calls(*address));
@@ -144,7 +142,7 @@ impl Registrant {
             let pop = node(table.preferred_owner_of(address)?)?.pop.clone();
             Some(Site { address, pop, holder: node(table.holder_of(address)?)?.incarnation })
         });
-        let is_leased = self.raft.lease().is_valid(self.clock.monotonic());
+        let is_leased = self.replica.raft.lease().is_valid(self.replica.clock.monotonic());
         let slots = table.iter().map(|(slot, ownership)| {
             (slot, (is_leased && ownership.owner == me).then_some(ownership.epoch))
         });

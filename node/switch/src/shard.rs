@@ -34,8 +34,9 @@ use holdline_model::{
 };
 use holdline_protect::pressure::{QueueWatch, nanos};
 use holdline_protect::{OfferedCall, Protection, Triage};
-use holdline_raft::{DecidedProposal, Lease, RaftHandle, ReplyTo};
+use holdline_raft::{DecidedProposal, Lease, ReplyTo};
 use holdline_routing::{Listeners, Originate, TrunksView};
+use holdline_runtime::Replica;
 use holdline_runtime::active_config::{self, ActiveConfig};
 use holdline_runtime::applications::{Applications, Fetched};
 use holdline_runtime::clock::Clock;
@@ -96,7 +97,7 @@ pub enum ToShard {
 pub(crate) struct ShardParts {
     pub(crate) engine: CallEngine,
     pub(crate) inputs: mpsc::Receiver<ToShard>,
-    pub(crate) raft: RaftHandle,
+    pub(crate) replica: Replica,
     pub(crate) lease: Lease,
     pub(crate) egress: Egress,
     pub(crate) clock: Clock,
@@ -130,10 +131,10 @@ pub(crate) struct ShardParts {
 pub(crate) async fn run(parts: ShardParts, stop: CancellationToken) {
     let (to, decided) = mpsc::channel(DECIDED_QUEUE);
     let publish_counts_at = parts.clock.monotonic();
-    let catch_up = CatchUp::new(parts.raft.clone());
+    let catch_up = CatchUp::new(parts.replica.clone());
     let is_configured = parts.config.borrow().version > 0;
     let shard = Shard {
-        state: parts.raft.state(),
+        state: parts.replica.state.clone(),
         awaited: 0,
         disabled: None,
         is_configured,
@@ -362,7 +363,7 @@ impl Shard {
         if suspended != self.suspended {
             self.suspended = suspended;
             let now = self.parts.clock.now();
-            self.parts.engine.set_lease(self.parts.raft.lease_duration());
+            self.parts.engine.set_lease(self.parts.replica.raft.lease_duration());
             self.feed(now, Input::Suspended(suspended));
             if !suspended {
                 self.backlog.restart(now);
@@ -636,7 +637,7 @@ impl Shard {
         }
         // A node that has crashed is recorded as failed only after its slots have moved.
         self.state.node(holder).is_some_and(|record| !record.failed)
-            && !self.parts.raft.has_exited(holder)
+            && !self.parts.replica.raft.has_exited(holder)
     }
 
     fn engine(&mut self, now: Millis, input: Input) {
@@ -875,7 +876,7 @@ impl Shard {
         self.last_token += 1;
         let token = self.last_token;
         let reply_to = ReplyTo { token, to: self.decided_to.clone() };
-        match self.parts.raft.submit(command, reply_to) {
+        match self.parts.replica.raft.submit(command, reply_to) {
             Ok(()) => {
                 let since = self.parts.clock.monotonic();
                 let cause = self.cause.take();

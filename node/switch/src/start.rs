@@ -16,16 +16,15 @@ use holdline_protect::disk::{DiskFill, DiskGuard};
 use holdline_protect::pressure::Pressure;
 use holdline_protect::token_leases::{self, LeaseRenewer};
 use holdline_protect::{Protection, ban_sync, overload};
-use holdline_raft::RaftHandle;
 use holdline_recording::{Recordings, RecordingsParts};
 use holdline_routing::{Trunks, TrunksView};
-use holdline_runtime::NodeRuntime;
 use holdline_runtime::active_config::ActiveConfig;
 use holdline_runtime::applications::{Applications, SimulatedApplication};
 use holdline_runtime::auth_tokens::AuthTokens;
 use holdline_runtime::names::{self, KnownNames};
 use holdline_runtime::pulse::Pulses;
 use holdline_runtime::table::SharedTable;
+use holdline_runtime::{NodeRuntime, Replica};
 use holdline_sip::digest::NonceKey;
 use holdline_storage::Space;
 use holdline_transport::dns::Locator;
@@ -58,7 +57,7 @@ use crate::unanswered::{self, UnansweredRequests};
 /// The components that the switch is built on.
 #[derive(Debug)]
 pub struct SwitchParts {
-    pub raft: RaftHandle,
+    pub replica: Replica,
     pub forwarder: Forwarder,
     pub gossip: Arc<Gossip>,
     pub ports: Ports,
@@ -106,7 +105,7 @@ pub struct Switch {
     to_registrations: mpsc::Sender<ToRegistrations>,
     to_isolated: mpsc::Sender<Input>,
     isolated_exit: isolated::Exit,
-    raft: RaftHandle,
+    replica: Replica,
     node: holdline_model::NodeId,
     /// Whether this node has run in the cluster before.
     is_restart: bool,
@@ -148,7 +147,7 @@ impl Switch {
         runtime.spawn(refreshes);
         let (to_registrations, responses) = mpsc::channel(registrations::QUEUE);
         let (to_isolated, isolated_inputs) = mpsc::channel(isolated::QUEUE);
-        let auth_tokens = AuthTokens::new(runtime, parts.raft.clone());
+        let auth_tokens = AuthTokens::new(runtime, parts.replica.clone());
         let applications = Applications::new(
             parts.config.clone(),
             runtime.clock.clone(),
@@ -159,19 +158,24 @@ impl Switch {
         let (recordings, recorder) = start_recordings(runtime, parts);
         let switch = Self {
             config: parts.config.clone(),
-            raft: parts.raft.clone(),
+            replica: parts.replica.clone(),
             node: runtime.config.node.id,
-            is_restart: parts.raft.state().node(runtime.config.node.id).is_some(),
+            is_restart: parts.replica.state.node(runtime.config.node.id).is_some(),
             egress: start_egress(runtime, parts),
             calls: shards.iter().map(|_| Arc::default()).collect(),
             oldest_proposals: shards.iter().map(|_| Arc::new(AtomicU64::new(u64::MAX))).collect(),
             shards,
             protection,
-            traces: Traces::start(runtime, parts.raft.state(), parts.config.clone(), fill.clone()),
-            stats: StatsService::start(runtime, parts.raft.state(), parts.config.clone()),
+            traces: Traces::start(
+                runtime,
+                parts.replica.state.clone(),
+                parts.config.clone(),
+                fill.clone(),
+            ),
+            stats: StatsService::start(runtime, parts.replica.state.clone(), parts.config.clone()),
             rejected: RejectedCalls::start(
                 runtime,
-                parts.raft.clone(),
+                parts.replica.clone(),
                 &parts.announcement,
                 parts.config.clone(),
             ),
@@ -218,8 +222,8 @@ impl Switch {
             config: self.config.clone(),
             backlog: BackpressureQueue::default(),
             pulse: self.pulses.add("the dispatcher"),
-            raft: self.raft.clone(),
-            lease: self.raft.lease(),
+            raft: self.replica.raft.clone(),
+            lease: self.replica.raft.lease(),
             rejected: Arc::clone(&self.rejected),
             invites: RecentInvites::new(self.egress.uptime(), self.is_restart).into(),
             isolated: isolated::Entrance::new(self.to_isolated.clone()),
@@ -284,12 +288,10 @@ impl Switch {
         inputs: Vec<mpsc::Receiver<ToShard>>,
         isolated_inputs: mpsc::Receiver<Input>,
     ) -> Result<TrunkCalls, getrandom::Error> {
-        let raft = &parts.raft;
+        let raft = &parts.replica.raft;
         let capacity = Arc::new(CallCapacity::new(runtime.config.sip.capacity));
         let logins = Arc::new(LoginCounter::new(raft.state()));
-        let me = runtime.config.node.id;
-        let clock = runtime.clock.clone();
-        runtime.spawn(Arc::clone(&logins).run(me, raft.clone(), clock));
+        runtime.spawn(Arc::clone(&logins).run(parts.replica.clone()));
         let directory: Arc<dyn Directory> = Arc::new(StateDirectory {
             state: raft.state(),
             raft: raft.clone(),
@@ -321,7 +323,7 @@ impl Switch {
             let shard = ShardParts {
                 engine,
                 inputs,
-                raft: raft.clone(),
+                replica: parts.replica.clone(),
                 lease: raft.lease(),
                 egress: self.egress.clone(),
                 clock: runtime.clock.clone(),
@@ -359,11 +361,11 @@ impl Switch {
     ) {
         let (cdrs, ended) = mpsc::channel(isolated::QUEUE);
         let clock = runtime.clock.clone();
-        let calls = IsolatedCalls::new(engine, self.egress.clone(), self.raft.clone(), clock, cdrs);
+        let calls =
+            IsolatedCalls::new(engine, self.egress.clone(), self.replica.raft.clone(), clock, cdrs);
         let isolated::Exit { requested, done } = self.isolated_exit.clone();
         runtime.spawn(calls.run(inputs, requested));
-        let committing =
-            isolated::commit_cdrs(self.node, self.raft.clone(), runtime.tasks.clone(), ended);
+        let committing = isolated::commit_cdrs(self.replica.clone(), ended);
         runtime.spawn(async move {
             committing.await;
             done.cancel();
@@ -394,8 +396,8 @@ impl Switch {
             publish: channels.publish,
             cluster: parts.gossip.view(),
             gossip: Arc::clone(&parts.gossip),
-            state: parts.raft.state(),
-            lease: parts.raft.lease(),
+            state: parts.replica.state.clone(),
+            lease: parts.replica.raft.lease(),
             egress: self.egress.clone(),
             clock: runtime.clock.clone(),
             locator: parts.locator.clone(),
@@ -415,15 +417,13 @@ impl Switch {
         runtime: &NodeRuntime,
         responses: mpsc::Receiver<ToRegistrations>,
     ) -> Result<(), getrandom::Error> {
-        let parts =
-            || (self.raft.clone(), self.egress.clone(), runtime.clock.clone(), self.config.clone());
-        let (raft, egress, clock, config) = parts();
+        let parts = || (self.replica.clone(), self.egress.clone(), self.config.clone());
+        let (replica, egress, config) = parts();
         let names = KnownNames(self.locator.clone());
-        runtime.spawn(Registrant { raft, egress, clock, names, config }.run(responses, seed()?));
-        let (raft, egress, clock, config) = parts();
+        runtime.spawn(Registrant { replica, egress, names, config }.run(responses, seed()?));
+        let (replica, egress, config) = parts();
         let push = Arc::clone(&self.push);
-        let tasks = runtime.tasks.clone();
-        runtime.spawn(KeepaliveSender { raft, egress, clock, config, push, tasks }.run());
+        runtime.spawn(KeepaliveSender { replica, egress, config, push }.run());
         Ok(())
     }
 
@@ -437,7 +437,7 @@ impl Switch {
         let exclusive = ExclusiveAddresses {
             me,
             configured: parts.announcement.sip.clone(),
-            lease: parts.raft.lease(),
+            lease: parts.replica.raft.lease(),
             table: self.egress.table.clone(),
             progress: progress.subscribe(),
         };
@@ -459,7 +459,7 @@ impl Switch {
             let names = KnownNames(parts.locator.clone());
             let trunks = TrunkAddresses { config: self.config.clone(), names };
             let cluster = media::ClusterHandles {
-                raft: parts.raft.clone(),
+                replica: parts.replica.clone(),
                 forwarder: parts.forwarder.clone(),
                 recorder: Arc::clone(&self.recorder),
             };
@@ -468,9 +468,8 @@ impl Switch {
         let reconciler = SlotReconciler {
             me,
             announcement: parts.announcement.clone(),
-            raft: parts.raft.clone(),
-            state: parts.raft.state(),
-            lease: parts.raft.lease(),
+            replica: parts.replica.clone(),
+            lease: parts.replica.raft.lease(),
             table: self.egress.table.clone(),
             forwarder: parts.forwarder.clone(),
             shards: self.shards.clone(),
@@ -483,8 +482,6 @@ impl Switch {
             overlap: runtime.config.sip.virtual_ip.overlap(),
             ports: parts.ports.clone(),
             config: self.config.clone(),
-            clock: runtime.clock.clone(),
-            tasks: runtime.tasks.clone(),
             progress,
             failed: runtime.failed.clone(),
             pulse: self.pulses.add("the slot reconciler"),
@@ -507,15 +504,15 @@ fn start_protection(
         parts.nonce_key.clone(),
         getrandom::u64()?,
     );
-    protection.follow_limits(&parts.raft.state());
+    protection.follow_limits(&parts.replica.state.clone());
     let renewer = LeaseRenewer {
         me: config.node.id,
         incarnation: parts.announcement.incarnation,
         protection: Arc::clone(&protection),
-        raft: parts.raft.clone(),
+        raft: parts.replica.raft.clone(),
     };
     let broadcast = parts.gossip.broadcast();
-    let state = parts.raft.state();
+    let state = parts.replica.state.clone();
     // A failed read is repeated at the next tick.
     let committed = move || state.keyed(&[]).ok().flatten().unwrap_or_default();
     tasks.spawn(ban_sync::run(
@@ -526,7 +523,7 @@ fn start_protection(
         halt.clone(),
     ));
     let ports = parts.ports.clone();
-    let raft = parts.raft.clone();
+    let raft = parts.replica.raft.clone();
     tasks.spawn(overload::run(Arc::clone(&protection), ports, raft, halt.clone()));
     tasks.spawn(token_leases::run(renewer, halt.clone()));
     Ok(protection)
@@ -534,7 +531,7 @@ fn start_protection(
 
 fn start_recordings(runtime: &NodeRuntime, parts: &SwitchParts) -> (Recordings, Arc<Recorder>) {
     let active = parts.config.clone();
-    let (view, state) = (parts.gossip.view(), parts.raft.state());
+    let (view, state) = (parts.gossip.view(), parts.replica.state.clone());
     let live = move || {
         if state.format() < holdline_model::Format::V2 {
             return Vec::new();
@@ -562,7 +559,7 @@ fn start_recordings(runtime: &NodeRuntime, parts: &SwitchParts) -> (Recordings, 
         tasks: runtime.tasks.clone(),
     });
     let config = parts.media.as_ref().map(|_| parts.config.clone());
-    (recordings.clone(), Recorder::start(runtime, parts.raft.clone(), recordings, config))
+    (recordings.clone(), Recorder::start(runtime, parts.replica.clone(), recordings, config))
 }
 
 fn start_egress(runtime: &NodeRuntime, parts: &SwitchParts) -> Egress {
@@ -571,14 +568,14 @@ fn start_egress(runtime: &NodeRuntime, parts: &SwitchParts) -> Egress {
         ports: parts.ports.clone(),
         forwarder: parts.forwarder.clone(),
         table: SharedTable::default(),
-        flows: FlowLookup { state: parts.raft.state(), clock: runtime.clock.clone() },
+        flows: FlowLookup { state: parts.replica.state.clone(), clock: runtime.clock.clone() },
         config: parts.config.clone(),
         names: KnownNames(parts.locator.clone()),
         deferred: DeferredSends::default(),
         unanswered: UnansweredRequests::default(),
         parked: ParkedSends::default(),
     };
-    runtime.spawn(egress.clone().run_deferred(parts.raft.clone()));
+    runtime.spawn(egress.clone().run_deferred(parts.replica.clone()));
     egress
 }
 
@@ -587,7 +584,7 @@ fn start_egress(runtime: &NodeRuntime, parts: &SwitchParts) -> Egress {
 fn all_addresses(parts: &SwitchParts) -> BTreeSet<IpAddr> {
     let me = &parts.announcement;
     let ours = (me.listeners.clone(), me.sip.clone());
-    let mut nodes = parts.raft.state().nodes();
+    let mut nodes = parts.replica.state.nodes();
     nodes.retain(|node| node.address_scope.includes(node.node, &node.pop, me.node, &me.pop));
     let theirs = nodes.into_iter().map(|node| (node.listeners, node.sip));
     let addresses = theirs.chain([ours]).flat_map(|(listeners, sip)| {

@@ -8,18 +8,15 @@ use std::time::Duration;
 use holdline_config::{SecretCipher, UndecryptableSecret};
 use holdline_model::access::{AccessCommand, AuthToken};
 use holdline_model::{Command, Name};
-use holdline_raft::{RaftHandle, offload};
 use holdline_storage::StateError;
-use tokio_util::task::TaskTracker;
 
-use crate::{NodeRuntime, ReplicaError};
+use crate::{NodeRuntime, Replica, ReplicaError};
 
 /// Reads, creates and rotates auth tokens. Clones are cheap.
 #[derive(Clone, Debug)]
 pub struct AuthTokens {
-    raft: RaftHandle,
+    replica: Replica,
     cipher: SecretCipher,
-    tasks: TaskTracker,
 }
 
 /// Why an auth token is not available.
@@ -35,9 +32,9 @@ pub enum AuthTokenError {
 }
 
 impl AuthTokens {
-    pub fn new(runtime: &NodeRuntime, raft: RaftHandle) -> Self {
+    pub fn new(runtime: &NodeRuntime, replica: Replica) -> Self {
         let cipher = SecretCipher::new(&runtime.config.cluster.key);
-        Self { raft, cipher, tasks: runtime.tasks.clone() }
+        Self { replica, cipher }
     }
 
     /// Returns a tenant's token, 32 hexadecimal digits, and creates it if there is none.
@@ -64,9 +61,8 @@ impl AuthTokens {
     /// # Errors
     /// The token cannot be read or decrypted.
     pub async fn stored(&self, tenant: &Name) -> Result<Option<String>, AuthTokenError> {
-        let state = self.raft.state();
         let tenant = tenant.clone();
-        let read = offload(&self.tasks, move || state.keyed::<AuthToken>(tenant.as_bytes()));
+        let read = self.replica.run(move |state| state.keyed::<AuthToken>(tenant.as_bytes()));
         let token = read.await.map_err(unavailable)??;
         Ok(token.map(|token| self.cipher.decrypt_auth_token(&token)).transpose()?)
     }
@@ -77,9 +73,9 @@ impl AuthTokens {
         let digits = format!("{:032x}", u128::from_be_bytes(random));
         let token = self.cipher.encrypt_auth_token(tenant, &digits);
         let command = Command::Access(Box::new(AccessCommand::PutAuthToken { token, is_rotation }));
-        let reply = self.raft.propose(&command).await.map_err(unavailable)?;
+        let reply = self.replica.raft.propose(&command).await.map_err(unavailable)?;
         reply.entry().transpose().map_err(unavailable)?;
-        self.raft.linearize(CATCH_UP).await.map_err(unavailable)?;
+        self.replica.raft.linearize(CATCH_UP).await.map_err(unavailable)?;
         self.stored(tenant).await?.ok_or_else(|| unavailable("the tenant has just been removed"))
     }
 }

@@ -37,6 +37,7 @@ use holdline_model::media::{MediaState, Observed};
 use holdline_model::{CallId, CallRecord, Format, NodeUp, SlotId};
 use holdline_raft::{Action, AppliedEffect, Subscription};
 use holdline_relay::protocol::{FromRelay, RejectedSource, ToRelay};
+use holdline_runtime::Replica;
 use holdline_sdp::MediaKeys;
 use holdline_storage::{StateError, StateReader};
 use tokio::sync::watch;
@@ -101,9 +102,9 @@ pub(crate) fn start(
     health: Arc<MediaHealth>,
     in_use: watch::Sender<BTreeSet<IpAddr>>,
 ) {
-    let raft = &cluster.raft;
+    let replica = &cluster.replica;
     let reports = Arc::new(Reports::default());
-    runtime.spawn(Arc::clone(&reports).commit(runtime.clone(), raft.clone()));
+    runtime.spawn(Arc::clone(&reports).commit(replica.clone()));
     let relay = Arc::clone(&parts.relay);
     let host = runtime.clone();
     let workers = Workers::new(
@@ -123,8 +124,8 @@ pub(crate) fn start(
     let supervisor = Supervisor {
         runtime: runtime.clone(),
         me: me.clone(),
-        state: raft.state(),
-        applied: raft.subscribe(),
+        replica: replica.clone(),
+        applied: replica.raft.subscribe(),
         workers,
         audio,
         keys: Arc::clone(&parts.settings.keys),
@@ -145,7 +146,7 @@ pub(crate) fn start(
 struct Supervisor {
     runtime: NodeRuntime,
     me: NodeUp,
-    state: StateReader,
+    replica: Replica,
     applied: Subscription,
     workers: Workers,
     audio: Audio,
@@ -224,8 +225,8 @@ impl Supervisor {
     fn follow_table(&mut self) {
         // The nodes are read first: slots that are read after this incarnation's entry are current.
         let me = &self.me;
-        let nodes = self.state.nodes();
-        let table = SlotTable::new(&self.state.slots(), &nodes);
+        let nodes = self.replica.state.nodes();
+        let table = SlotTable::new(&self.replica.state.slots(), &nodes);
         let is_live =
             nodes.iter().any(|node| (node.node, node.incarnation) == (me.node, me.incarnation));
         let held = if is_live {
@@ -250,7 +251,7 @@ impl Supervisor {
 
     fn follow_reserved(&mut self) {
         let config = Arc::clone(&self.trunks.config.borrow());
-        let nodes = self.state.nodes();
+        let nodes = self.replica.state.nodes();
         let trunks = config.routing.trunks();
         let advertised = config.index.advertised();
         let current =
@@ -264,7 +265,7 @@ impl Supervisor {
         self.follow_table();
         self.audio.conferences.mark_all();
         let queued: BTreeSet<_> = self.unscanned.iter().copied().collect();
-        let slots = self.state.slots().into_iter().map(|record| record.slot);
+        let slots = self.replica.state.slots().into_iter().map(|record| record.slot);
         self.unscanned.extend(slots.filter(|slot| !queued.contains(slot)));
     }
 
@@ -272,24 +273,22 @@ impl Supervisor {
     /// neither delays new calls nor misses further effects. Of the calls that are to be resumed, those
     /// with the latest audio come first.
     async fn read(&mut self) {
-        let state = self.state.clone();
         let keys = Arc::clone(&self.keys);
         let mut resumed = self.sessions.take_unranked();
         let mut calls = self.sessions.take_stale(BATCH);
         let held = self.sessions.anchors();
         let slot = self.unscanned.pop_front();
-        let work = move || {
+        let work = move |state: &StateReader| {
             // These records cost a fraction of the calls' own.
             rank(&mut resumed, |call| state.keyed(&MediaState::key(call)).ok().flatten());
             let later = resumed.split_off(resumed.len().min(BATCH));
             calls.append(&mut resumed);
-            let read = |call| (call, read_call(&state, call, &held, &keys));
+            let read = |call| (call, read_call(state, call, &held, &keys));
             let calls: Vec<_> = calls.into_iter().map(read).collect();
-            (calls, later, slot.map(|slot| (slot, relayed_calls(&state, slot))))
+            (calls, later, slot.map(|slot| (slot, relayed_calls(state, slot))))
         };
         // This fails only if the node is stopping.
-        let Ok((calls, later, scanned)) = holdline_raft::offload(&self.runtime.tasks, work).await
-        else {
+        let Ok((calls, later, scanned)) = self.replica.run(work).await else {
             return;
         };
         self.sessions.resume(later);
@@ -348,7 +347,7 @@ impl Supervisor {
                 Observed::Pressed(digit) => self.audio.press(report.call, digit),
                 // Only the node may number events and name a generation.
                 Observed::Audio { .. } => {}
-                Observed::Silence(_) if self.state.format() < Format::V2 => {}
+                Observed::Silence(_) if self.replica.state.format() < Format::V2 => {}
                 _ => {
                     holdline_relay::encrypt_keys(&self.keys.secret, &mut report);
                     self.reports.push(report);

@@ -16,14 +16,11 @@ use holdline_cluster::ownership::SlotTable;
 use holdline_model::audio::{AudioReport, PlaybackId};
 use holdline_model::media::{MAX_REPORTS, MediaReport, MediaReports, Observed};
 use holdline_model::{CallId, Command, LegId, NodeId};
-use holdline_raft::RaftHandle;
-use holdline_runtime::NodeRuntime;
+use holdline_runtime::Replica;
 use holdline_storage::StateReader;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
-
-use crate::catch_up::caught_up;
 
 /// The reports that are not committed yet.
 #[derive(Debug, Default)]
@@ -63,8 +60,8 @@ impl Reports {
         }
     }
 
-    pub(super) async fn commit(self: Arc<Self>, runtime: NodeRuntime, raft: RaftHandle) {
-        runtime.clock.wait_until_set().await;
+    pub(super) async fn commit(self: Arc<Self>, replica: Replica) {
+        replica.clock.wait_until_set().await;
         let mut has_failed = false;
         loop {
             let mut reports = self.queue.lock().take();
@@ -74,18 +71,19 @@ impl Reports {
             }
             if has_failed || reports.iter().any(|report| subject(report) == Some(Subject::Timeout))
             {
-                if !caught_up(&raft, BARRIER_TIMEOUT).await {
+                if !replica.catch_up(BARRIER_TIMEOUT).await {
                     has_failed = true;
                     self.retry(reports).await;
                     continue;
                 }
-                let state = raft.state();
-                let me = runtime.config.node.id;
-                let check = move || still_held(&state, me, reports);
-                reports = holdline_raft::offload(&runtime.tasks, check).await.unwrap_or_default();
+                let me = replica.node;
+                reports = replica
+                    .run(move |state| still_held(state, me, reports))
+                    .await
+                    .unwrap_or_default();
             }
-            let batch = MediaReports { at: runtime.clock.now(), reports: reports.clone() };
-            if reports.is_empty() || raft.propose(&Command::Media(batch)).await.is_ok() {
+            let batch = MediaReports { at: replica.clock.now(), reports: reports.clone() };
+            if reports.is_empty() || replica.decide(&Command::Media(batch)).await {
                 has_failed &= !self.queue.lock().latest.is_empty();
             } else {
                 has_failed = true;

@@ -1,4 +1,4 @@
-//! This node's replica of the cluster's state, as the tasks beside the message path use it: they read
+//! This node's replica of the cluster's state, as every task but the shards uses it: they read
 //! it off the async threads, and change it by committing commands.
 //!
 //! Every node has all of the state, so every node can serve every request. A read may lag behind the
@@ -98,6 +98,15 @@ impl Replica {
         self.raft.linearize(LINEARIZE_TIMEOUT).await.map_err(ReplicaError::NotCurrent)
     }
 
+    /// Like [`Self::linearize`], as a read barrier of the calls, which is counted. Returns false on failure or
+    /// timeout.
+    pub async fn catch_up(&self, within: Duration) -> bool {
+        let is_current = self.raft.linearize(within).await.is_ok();
+        let outcome = if is_current { "ok" } else { "failed" };
+        holdline_metrics::read_barriers_total(outcome).increment(1);
+        is_current
+    }
+
     /// Commits a command and returns its log index. Waits up to a second for this node to apply it,
     /// so that a client reads its own writes.
     pub async fn committed(&self, command: &Command) -> Result<u64, ReplicaError> {
@@ -109,6 +118,12 @@ impl Replica {
     /// Commits a command and returns its log index. This node may not have applied it yet.
     pub async fn commit(&self, command: &Command) -> Result<u64, ReplicaError> {
         Ok(self.raft.propose(command).await?.entry().ok_or(ReplicaError::NoQuorum)??)
+    }
+
+    /// Commits a command. Returns whether it was decided, also if apply has rejected it. It may be proposed again
+    /// otherwise.
+    pub async fn decide(&self, command: &Command) -> bool {
+        self.raft.propose(command).await.is_ok()
     }
 
     /// Waits up to a second for this node to apply the entry at `index`.

@@ -14,11 +14,10 @@ use holdline_model::rejected::{
     CountRejected, RejectedCall, RejectedCounts, RejectedGroup, RejectedSource,
 };
 use holdline_model::{Command, Millis, Name, NodeUp, Resolution};
-use holdline_raft::RaftHandle;
 use holdline_routing::TrunkRole;
-use holdline_runtime::NodeRuntime;
 use holdline_runtime::active_config::ActiveConfig;
 use holdline_runtime::clock::Clock;
+use holdline_runtime::{NodeRuntime, Replica};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 
@@ -46,7 +45,7 @@ impl RejectedCalls {
     /// Starts the task that commits the counts of this run of the node.
     pub fn start(
         runtime: &NodeRuntime,
-        raft: RaftHandle,
+        replica: Replica,
         me: &NodeUp,
         config: watch::Receiver<Arc<ActiveConfig>>,
     ) -> Arc<Self> {
@@ -59,7 +58,7 @@ impl RejectedCalls {
             pending: Mutex::default(),
             changed: Notify::new(),
         });
-        runtime.spawn(Arc::clone(&calls).run(raft, me.clone()));
+        runtime.spawn(Arc::clone(&calls).run(replica, me.clone()));
         calls
     }
 
@@ -89,7 +88,7 @@ impl RejectedCalls {
         self.changed.notify_one();
     }
 
-    async fn run(self: Arc<Self>, raft: RaftHandle, me: NodeUp) {
+    async fn run(self: Arc<Self>, replica: Replica, me: NodeUp) {
         let node = me.node;
         let incarnation = me.incarnation;
         let mut meter = Meter::default();
@@ -103,7 +102,7 @@ impl RejectedCalls {
             batch += 1;
             let command = CountRejected { node, incarnation, batch, at, counts };
             let command = Command::CountRejected(Box::new(command));
-            while raft.propose(&command).await.is_err() {
+            while !replica.decide(&command).await {
                 tokio::time::sleep(RETRY_AFTER).await;
             }
             tokio::time::sleep(BETWEEN_BATCHES).await;

@@ -13,7 +13,7 @@ use holdline_cluster::forward::Forwarder;
 use holdline_model::conference::{ActiveConference, Conference, ConferenceId, MixPlan};
 use holdline_model::recording::{Channels, RecordingId};
 use holdline_model::{CallId, NodeId, SlotId};
-use holdline_runtime::NodeRuntime;
+use holdline_runtime::Replica;
 use holdline_runtime::rejections::RejectionLog;
 use holdline_storage::{StateError, StateReader};
 use parking_lot::Mutex;
@@ -71,7 +71,7 @@ impl Conferences {
     }
 
     /// Reads the plans of the conferences that have been marked, for as long as the node runs.
-    pub(super) async fn follow(self: Arc<Self>, runtime: NodeRuntime, state: StateReader) {
+    pub(super) async fn follow(self: Arc<Self>, replica: Replica) {
         let mut known: BTreeSet<ConferenceId> = BTreeSet::new();
         loop {
             self.marked.notified().await;
@@ -79,10 +79,8 @@ impl Conferences {
             if stale.is_all {
                 stale.some.extend(&known);
             }
-            let state = state.clone();
-            let work = move || read_plans(&state, stale);
             // This fails only if the node is stopping.
-            let Ok(read) = holdline_raft::offload(&runtime.tasks, work).await else { return };
+            let Ok(read) = replica.run(move |state| read_plans(state, stale)).await else { return };
             match read {
                 Ok(plans) => {
                     for (conference, plan) in &plans {

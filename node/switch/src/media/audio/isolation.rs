@@ -5,32 +5,25 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use holdline_raft::RaftHandle;
-use holdline_runtime::NodeRuntime;
+use holdline_runtime::{NodeRuntime, Replica};
 use tokio::time::sleep;
-
-use crate::catch_up::caught_up;
 
 pub(super) struct Isolation {
     runtime: NodeRuntime,
-    raft: RaftHandle,
+    replica: Replica,
     /// Its task starts on first use.
     verdict: OnceLock<Arc<AtomicBool>>,
 }
 
 impl Isolation {
-    pub(super) const fn new(runtime: NodeRuntime, raft: RaftHandle) -> Self {
-        Self { runtime, raft, verdict: OnceLock::new() }
+    pub(super) const fn new(runtime: NodeRuntime, replica: Replica) -> Self {
+        Self { runtime, replica, verdict: OnceLock::new() }
     }
 
     pub(super) fn is_isolated(&self) -> bool {
         let start = || {
             let verdict = Arc::new(AtomicBool::new(false));
-            self.runtime.spawn(check(
-                self.runtime.clone(),
-                self.raft.clone(),
-                Arc::clone(&verdict),
-            ));
+            self.runtime.spawn(check(self.replica.clone(), Arc::clone(&verdict)));
             verdict
         };
         self.verdict.get_or_init(start).load(Ordering::Relaxed)
@@ -38,14 +31,14 @@ impl Isolation {
 }
 
 /// Counts checks rather than time, so a pause of this process counts only once.
-async fn check(runtime: NodeRuntime, raft: RaftHandle, verdict: Arc<AtomicBool>) {
-    let lease = raft.lease();
+async fn check(replica: Replica, verdict: Arc<AtomicBool>) {
+    let lease = replica.raft.lease();
     let mut misses = 0_u32;
     loop {
         let interval = sleep(INTERVAL);
         // A node may decline its lease and still keep its addresses.
         let is_in_touch =
-            lease.is_valid(runtime.clock.monotonic()) || caught_up(&raft, INTERVAL).await;
+            lease.is_valid(replica.clock.monotonic()) || replica.catch_up(INTERVAL).await;
         misses = if is_in_touch { 0 } else { misses.saturating_add(1) };
         interval.await;
         // After an isolation, that wait lets the supervisor remove the calls that have moved.

@@ -51,7 +51,7 @@ use holdline_http::Client;
 use holdline_model::CallId;
 use holdline_model::audio::{AudioLeg, AudioPlan, AudioState, Generation, Pressed, Speech};
 use holdline_model::media::Codec;
-use holdline_raft::RaftHandle;
+use holdline_runtime::Replica;
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
@@ -106,7 +106,7 @@ pub struct SoundFile {
 
 /// The ways in which a node's media reaches the rest of the cluster.
 pub(crate) struct ClusterHandles {
-    pub(crate) raft: RaftHandle,
+    pub(crate) replica: Replica,
     pub(crate) forwarder: Forwarder,
     pub(crate) recorder: Arc<Recorder>,
 }
@@ -152,12 +152,12 @@ impl Audio {
         reports: Arc<Reports>,
         health: Arc<AudioHealth>,
     ) -> Self {
-        let ClusterHandles { raft, forwarder, recorder } = cluster;
+        let ClusterHandles { replica, forwarder, recorder } = cluster;
         let (frames, from_workers) = mpsc::channel(MAX_FRAMES);
         let load = health.load.get_or_init(|| Pool::new(workers.get() * WORKER_CAPACITY)).clone();
         let sounds = Sounds::new(
             runtime.clone(),
-            raft.clone(),
+            replica.clone(),
             Arc::clone(&tools),
             workers,
             config.clone(),
@@ -172,10 +172,10 @@ impl Audio {
             recognitions: taps::request_pool(),
             documents: documents::Documents {
                 config: config.clone(),
-                tokens: AuthTokens::new(runtime, raft.clone()),
+                tokens: AuthTokens::new(runtime, replica.clone()),
             },
-            connector: Connector { config, tokens: AuthTokens::new(runtime, raft.clone()) },
-            isolation: Isolation::new(runtime.clone(), raft.clone()),
+            connector: Connector { config, tokens: AuthTokens::new(runtime, replica.clone()) },
+            isolation: Isolation::new(runtime.clone(), replica.clone()),
             reports,
             health,
             frames,
@@ -191,7 +191,7 @@ impl Audio {
             load.clone(),
         );
         runtime.spawn(router.run(Arc::clone(&conferences), from_workers));
-        runtime.spawn(Arc::clone(&conferences).follow(runtime.clone(), raft.state()));
+        runtime.spawn(Arc::clone(&conferences).follow(replica.clone()));
         Self {
             conferences,
             load,

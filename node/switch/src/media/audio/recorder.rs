@@ -18,12 +18,12 @@ use holdline_model::recording::{
     Run, Written,
 };
 use holdline_model::{Command, Millis, Name, NodeId};
-use holdline_raft::{RaftHandle, offload};
 use holdline_recording::{Recordings, Tape};
-use holdline_runtime::NodeRuntime;
 use holdline_runtime::active_config::ActiveConfig;
 use holdline_runtime::clock::Clock;
 use holdline_runtime::rejections::RejectionLog;
+use holdline_runtime::{NodeRuntime, Replica};
+use holdline_storage::StateReader;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot, watch};
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
@@ -31,7 +31,6 @@ use tracing::warn;
 
 use super::pool::Pool;
 use super::spool::{Buffered, Horizon, Spool, claim};
-use crate::catch_up::caught_up;
 
 /// The handle of the writer's task.
 #[derive(Debug)]
@@ -78,7 +77,7 @@ impl Recorder {
     /// Starts the writer. On a node with a relay, it also probes the store.
     pub(crate) fn start(
         runtime: &NodeRuntime,
-        raft: RaftHandle,
+        replica: Replica,
         recordings: Recordings,
         config: Option<watch::Receiver<Arc<ActiveConfig>>>,
     ) -> Arc<Self> {
@@ -94,7 +93,7 @@ impl Recorder {
         });
         let writer = Writer {
             runtime: runtime.clone(),
-            raft,
+            replica,
             recordings,
             memory: Pool::new(MAX_BUFFERED_BYTES),
             entries: BTreeMap::new(),
@@ -170,7 +169,7 @@ impl Feed {
 
 struct Writer {
     runtime: NodeRuntime,
-    raft: RaftHandle,
+    replica: Replica,
     recordings: Recordings,
     memory: Pool,
     /// By a number of their own, because a recording may return while its earlier audio still waits.
@@ -312,7 +311,7 @@ impl Writer {
         }
         if !wanted.is_empty() {
             self.is_checking = true;
-            self.work.push(check(self.runtime.clone(), self.raft.clone(), wanted).boxed());
+            self.work.push(check(self.replica.clone(), wanted).boxed());
         }
     }
 
@@ -350,10 +349,10 @@ impl Writer {
         let change = RecordingChange::Written(reports.clone());
         let at = self.runtime.clock.now();
         let command = Command::Recording(Box::new(RecordingCommand { change, at }));
-        let raft = self.raft.clone();
+        let replica = self.replica.clone();
         self.is_committing = true;
         self.work.push(Box::pin(async move {
-            if raft.propose(&command).await.is_ok() {
+            if replica.decide(&command).await {
                 return Done::Committed(Vec::new());
             }
             sleep(QUORUM_RETRY).await;
@@ -412,24 +411,19 @@ impl Entry {
 }
 
 /// Reads manifests after a barrier. Those that cannot be read are left out, and asked for again.
-async fn check(
-    runtime: NodeRuntime,
-    raft: RaftHandle,
-    wanted: Vec<(u64, RecordingId, Horizon)>,
-) -> Done {
-    if !caught_up(&raft, BARRIER_TIMEOUT).await {
+async fn check(replica: Replica, wanted: Vec<(u64, RecordingId, Horizon)>) -> Done {
+    if !replica.catch_up(BARRIER_TIMEOUT).await {
         sleep(QUORUM_RETRY).await;
         return Done::Checked(Vec::new());
     }
-    let state = raft.state();
-    let read = move || {
+    let read = move |state: &StateReader| {
         let mut manifests = Vec::new();
         for (number, id, horizon) in wanted {
             manifests.extend(state.recording(id).ok().map(|manifest| (number, horizon, manifest)));
         }
         manifests
     };
-    Done::Checked(offload(&runtime.tasks, read).await.unwrap_or_default())
+    Done::Checked(replica.run(read).await.unwrap_or_default())
 }
 
 /// Finds a failure of the store before a call needs it, and its recovery without a call.

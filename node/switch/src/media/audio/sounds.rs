@@ -20,12 +20,11 @@ use holdline_model::prompt::PromptRecord;
 use holdline_model::recording::{Manifest, RecordingChange, RecordingCommand, RecordingId};
 use holdline_model::tenant::DEFAULT_TENANT;
 use holdline_model::{Command, Name};
-use holdline_raft::RaftHandle;
 use holdline_recording::Recordings;
-use holdline_runtime::NodeRuntime;
 use holdline_runtime::active_config::ActiveConfig;
 use holdline_runtime::applications::address_of;
 use holdline_runtime::rejections::RejectionLog;
+use holdline_runtime::{NodeRuntime, Replica};
 use holdline_storage::{StateError, StateReader};
 use parking_lot::Mutex;
 use tokio::sync::{oneshot, watch};
@@ -70,7 +69,7 @@ type Loaded = Result<Bytes, String>;
 
 pub(super) struct Sounds {
     runtime: NodeRuntime,
-    raft: RaftHandle,
+    replica: Replica,
     tools: Arc<dyn AudioTools>,
     config: watch::Receiver<Arc<ActiveConfig>>,
     health: Arc<AudioHealth>,
@@ -145,7 +144,7 @@ impl Cache {
 impl Sounds {
     pub(super) fn new(
         runtime: NodeRuntime,
-        raft: RaftHandle,
+        replica: Replica,
         tools: Arc<dyn AudioTools>,
         cpus: NonZeroUsize,
         config: watch::Receiver<Arc<ActiveConfig>>,
@@ -159,7 +158,7 @@ impl Sounds {
         };
         Self {
             runtime,
-            raft,
+            replica,
             tools,
             config,
             health,
@@ -288,8 +287,10 @@ impl Sounds {
         let change = RecordingChange::Played(id);
         let at = self.runtime.clock.now();
         let command = Command::Recording(Box::new(RecordingCommand { change, at }));
-        let committed = self.raft.propose(&command).await;
-        committed.map(drop).map_err(|_| "the playback cannot be audited".to_owned())
+        match self.replica.decide(&command).await {
+            true => Ok(()),
+            false => Err("the playback cannot be audited".to_owned()),
+        }
     }
 
     /// Waits briefly for a recording that has just stopped. One that is still incomplete is played so far.
@@ -320,9 +321,7 @@ impl Sounds {
         &self,
         read: impl FnOnce(&StateReader) -> Result<T, StateError> + Send + 'static,
     ) -> Result<T, String> {
-        let state = self.raft.state();
-        let read = holdline_raft::offload(&self.runtime.tasks, move || read(&state)).await;
-        read.ok().and_then(Result::ok).ok_or_else(|| "the sound cannot be read".to_owned())
+        self.replica.read(read).await.map_err(|_| "the sound cannot be read".to_owned())
     }
 
     /// The cause of a failure may describe the operator's systems, so it is only logged.
