@@ -18,7 +18,7 @@ use holdline_http::Client;
 use holdline_model::audio::{Speech, Tracks};
 use holdline_model::{CallId, LegId};
 use holdline_runtime::NodeRuntime;
-use holdline_switch::media::{AudioLink, AudioTools, SoundFile};
+use holdline_supervisor::{AudioLink, AudioTools, SoundFile};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout_at};
 

@@ -16,7 +16,7 @@ use holdline_model::CallId;
 use holdline_model::media::{Endpoint, Latch, MediaQuality, MediaReport, Observed, Session};
 use holdline_relay::protocol::{FromRelay, RelayStatus, ToRelay};
 use holdline_runtime::NodeRuntime;
-use holdline_switch::media::{Relay, RelayLink};
+use holdline_supervisor::{Relay, RelayLink};
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout_at};

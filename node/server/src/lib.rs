@@ -33,7 +33,7 @@ pub use found::found;
 pub use holdline_cluster::gossip::ExitNotice;
 pub use holdline_delivery::receivers::AlarmSender;
 pub use holdline_runtime::clock::Clock;
-pub use holdline_switch::media::{ChildRelay, Relay};
+pub use holdline_supervisor::{ChildRelay, Relay};
 pub use machine::{Machine, RealMachine};
 pub use node_runner::{NodeContext, NodeHandle, NodePhase, NodeRunner};
 pub use runner::Node;

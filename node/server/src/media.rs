@@ -2,10 +2,9 @@
 
 use std::sync::Arc;
 
-use holdline_call::MediaRelay;
 use holdline_config::Config;
 use holdline_sdp::MediaKeys;
-use holdline_switch::media::{MediaParts, Relay};
+use holdline_supervisor::{MediaParts, Relay};
 
 use crate::keys;
 
@@ -14,5 +13,5 @@ pub(crate) fn parts(config: &Config, relay: Option<Arc<dyn Relay>>) -> Option<Me
     let relay = relay.filter(|_| !config.sip.addresses.is_empty())?;
     let secret = keys::media_secret(&config.cluster.key);
     let keys = Arc::new(MediaKeys { secret, fingerprint: holdline_relay::fingerprint });
-    Some(MediaParts { relay, settings: MediaRelay { keys, ports: config.media.ports.clone() } })
+    Some(MediaParts { relay, keys, ports: config.media.ports.clone() })
 }

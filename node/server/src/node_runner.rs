@@ -10,7 +10,7 @@ use holdline_config::Config;
 use holdline_control::NodeMonitor;
 use holdline_control::health::readiness::checks;
 use holdline_runtime::clock::Clock;
-use holdline_switch::media::Relay;
+use holdline_supervisor::Relay;
 use holdline_transport::{Tls, TlsFiles};
 use metrics_exporter_prometheus::PrometheusHandle;
 use tokio::runtime::Handle;

@@ -12,7 +12,7 @@ use holdline_control::{Control, ControlParts, NodeMonitor, alarms};
 use holdline_raft::{Lease, RaftHandle, RaftNode};
 use holdline_runtime::{NodeRuntime, Replica};
 use holdline_storage::{DataDir, DataDirError};
-use holdline_switch::media::Relay;
+use holdline_supervisor::Relay;
 use holdline_switch::{Sources, Switch, SwitchParts};
 use holdline_transport::virtual_ip::{self, AddressMover};
 use holdline_transport::{Tls, TlsFiles};

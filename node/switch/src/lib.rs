@@ -14,7 +14,6 @@
 //! | `parked_sends` | holds messages for a connection until its address is open again | none |
 //! | [`network`] | peers' certificates and the host's routes, for routing decisions | none |
 //! | [`ownership`] | reconciles shards and virtual IPs with the slot table and the lease | one |
-//! | [`media`] | runs the media relay and the audio workers, passes them sessions and plans, and commits their reports | several |
 //! | `trunks` | probes trunks, runs their circuit breakers and publishes their state | one |
 //! | [`registrations`] | registers the cluster with carriers | one |
 //! | `keepalives` | keeps idle phones and apps reachable | one |
@@ -43,7 +42,6 @@ mod isolated;
 mod keepalives;
 mod logins;
 mod lookups;
-pub mod media;
 pub mod network;
 mod next_hop;
 mod owned_slots;

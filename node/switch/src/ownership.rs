@@ -33,6 +33,7 @@ use holdline_runtime::Replica;
 use holdline_runtime::pulse::Pulse;
 use holdline_runtime::table::{SharedTable, concerns_slots};
 use holdline_storage::StateReader;
+use holdline_supervisor::MediaHealth;
 use holdline_trace::RecoveredCall;
 use holdline_transport::virtual_ip::VirtualIps;
 use holdline_transport::{ListenerTransports, Ports};
@@ -41,7 +42,6 @@ use tokio_util::sync::CancellationToken;
 use tracing::{error, info, warn};
 
 use crate::gaps::{GapWatch, Sighting};
-use crate::media::MediaHealth;
 use crate::owned_slots::{OwnedSlots, SlotChange};
 use crate::shard::ToShard;
 use crate::shard_of;

@@ -122,7 +122,7 @@ pub(crate) struct ShardParts {
     pub(crate) push: Arc<crate::push::PushSender>,
     pub(crate) applications: Arc<Applications>,
     pub(crate) rejected: Arc<holdline_history::stats::rejected::RejectedCalls>,
-    pub(crate) media: Arc<crate::media::MediaHealth>,
+    pub(crate) media: Arc<holdline_supervisor::MediaHealth>,
     /// Observes the engine's inputs and outputs for tracing.
     pub(crate) tap: TraceTap,
 }

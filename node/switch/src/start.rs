@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 
-use holdline_call::{CallCapacity, CallEngine, Directory, Input};
+use holdline_call::{CallCapacity, CallEngine, Directory, Input, MediaRelay};
 use holdline_cluster::forward::Forwarder;
 use holdline_cluster::gossip::Gossip;
 use holdline_history::stats::StatsService;
@@ -27,6 +27,7 @@ use holdline_runtime::table::SharedTable;
 use holdline_runtime::{NodeRuntime, Replica};
 use holdline_sip::digest::NonceKey;
 use holdline_storage::Space;
+use holdline_supervisor::{MediaHealth, MediaParts, Recorder, TrunkAddresses};
 use holdline_transport::dns::Locator;
 use holdline_transport::virtual_ip::{AddressMover, VirtualIpOptions, VirtualIps};
 use holdline_transport::{Ports, Streams};
@@ -43,7 +44,6 @@ use crate::isolated::{self, IsolatedCalls};
 use crate::keepalives::KeepaliveSender;
 use crate::logins::LoginCounter;
 use crate::lookups::PendingLookups;
-use crate::media::{self, MediaHealth, MediaParts, Recorder, TrunkAddresses};
 use crate::network::Network;
 use crate::ownership::{self, ExclusiveAddresses, OwnershipProgress, SlotReconciler};
 use crate::parked_sends::ParkedSends;
@@ -97,7 +97,7 @@ pub struct Switch {
     pub applications: Arc<Applications>,
     pub media: Arc<MediaHealth>,
     /// `None` on a node without a relay.
-    pub relay: Option<Arc<dyn media::Relay>>,
+    pub relay: Option<Arc<dyn holdline_supervisor::Relay>>,
     pub auth_tokens: AuthTokens,
     pub recordings: Recordings,
     recorder: Arc<Recorder>,
@@ -318,7 +318,10 @@ impl Switch {
                 .with_quotas(Arc::clone(&self.protection.quotas));
             engine.set_stir(active.stir.clone());
             if let Some(media) = &parts.media {
-                engine.set_media(media.settings.clone());
+                engine.set_media(MediaRelay {
+                    keys: Arc::clone(&media.keys),
+                    ports: media.ports.clone(),
+                });
             }
             let shard = ShardParts {
                 engine,
@@ -458,12 +461,20 @@ impl Switch {
             let health = Arc::clone(&self.media);
             let names = KnownNames(parts.locator.clone());
             let trunks = TrunkAddresses { config: self.config.clone(), names };
-            let cluster = media::ClusterHandles {
+            let cluster = holdline_supervisor::ClusterHandles {
                 replica: parts.replica.clone(),
                 forwarder: parts.forwarder.clone(),
                 recorder: Arc::clone(&self.recorder),
             };
-            media::start(runtime, &cluster, &parts.announcement, relay, trunks, health, in_use);
+            holdline_supervisor::start(
+                runtime,
+                &cluster,
+                &parts.announcement,
+                relay,
+                trunks,
+                health,
+                in_use,
+            );
         }
         let reconciler = SlotReconciler {
             me,

@@ -18,7 +18,7 @@ use holdline_model::prompt::{MAX_FORMAT_1_PROMPT_BYTES, PromptChunk, PromptComma
 use holdline_model::tenant::DEFAULT_TENANT;
 use holdline_model::{Command, Format, Name};
 use holdline_runtime::{Replica, ReplicaError};
-use holdline_switch::media::Relay;
+use holdline_supervisor::Relay;
 use sha2::{Digest as _, Sha256};
 
 use super::tenant::KnownTenants;

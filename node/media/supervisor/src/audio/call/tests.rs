@@ -14,7 +14,7 @@ fn playback(id: PlaybackId) -> Playback {
     Playback { id, to: LEG, tenant: "acme".into(), sounds: Vec::new(), stops_at_digit: true }
 }
 
-pub(in crate::media::audio) fn stream() -> Stream {
+pub(in crate::audio) fn stream() -> Stream {
     let parameters = vec![("order".to_owned(), "7".to_owned())];
     let url = "ws://127.0.0.1/".to_owned();
     let settings = StreamSettings { url, name: None, tracks: Tracks::Inbound, parameters };

@@ -24,7 +24,7 @@ use tokio::time::{sleep, timeout};
 
 /// The reports that are not committed yet.
 #[derive(Debug, Default)]
-pub(super) struct Reports {
+pub(crate) struct Reports {
     queue: Mutex<ReportQueue>,
     urgent: Notify,
 }
@@ -49,7 +49,7 @@ enum Subject {
 }
 
 impl Reports {
-    pub(super) fn push(&self, report: MediaReport) {
+    pub(crate) fn push(&self, report: MediaReport) {
         let is_urgent = !matches!(subject(&report), Some(Subject::Position(_) | Subject::Quality));
         let mut queue = self.queue.lock();
         if !queue.push(report) {
@@ -60,7 +60,7 @@ impl Reports {
         }
     }
 
-    pub(super) async fn commit(self: Arc<Self>, replica: Replica) {
+    pub(crate) async fn commit(self: Arc<Self>, replica: Replica) {
         replica.clock.wait_until_set().await;
         let mut has_failed = false;
         loop {

@@ -13,15 +13,15 @@ use tokio::time::Instant;
 
 /// An active relayed call.
 #[derive(Debug)]
-pub(super) struct Relayed {
+pub(crate) struct Relayed {
     /// There are two during a planned move.
-    pub(super) anchors: Vec<SocketAddr>,
+    pub(crate) anchors: Vec<SocketAddr>,
     /// `None` unless this node relays the call.
-    pub(super) session: Option<Session>,
+    pub(crate) session: Option<Session>,
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Sessions {
+pub(crate) struct Sessions {
     /// The anchors of every relayed call in the cluster.
     index: BTreeMap<CallId, Vec<SocketAddr>>,
     /// The anchors that this node serves. One that is being handed over has the end of its overlap.
@@ -39,27 +39,27 @@ pub(super) struct Sessions {
     /// The number of endpoints in `running` at each address.
     endpoints: BTreeMap<IpAddr, usize>,
     has_changed: bool,
-    pub(super) outbox: VecDeque<ToRelay>,
+    pub(crate) outbox: VecDeque<ToRelay>,
 }
 
 impl Sessions {
-    pub(super) fn mark(&mut self, call: CallId) {
+    pub(crate) fn mark(&mut self, call: CallId) {
         self.stale.insert(call);
     }
 
     /// Marks the calls that a scan has found in a slot, and those that were known there.
-    pub(super) fn mark_slot(&mut self, slot: SlotId, found: Vec<CallId>) {
+    pub(crate) fn mark_slot(&mut self, slot: SlotId, found: Vec<CallId>) {
         let known = self.index.range(CallId { slot, nonce: 0 }..=CallId { slot, nonce: u64::MAX });
         self.stale.extend(known.map(|(call, _)| *call).chain(found));
     }
 
-    pub(super) fn has_stale(&self) -> bool {
+    pub(crate) fn has_stale(&self) -> bool {
         !(self.stale.is_empty() && self.unranked.is_empty() && self.ranked.is_empty())
     }
 
     /// Returns up to `limit` calls that are being resumed, and up to `limit` that have changed, so that
     /// neither kind waits for the other.
-    pub(super) fn take_stale(&mut self, limit: usize) -> Vec<CallId> {
+    pub(crate) fn take_stale(&mut self, limit: usize) -> Vec<CallId> {
         let count = self.ranked.len().min(limit);
         let changed = std::iter::from_fn(|| self.stale.pop_first()).take(limit);
         self.ranked.drain(..count).chain(changed).collect()
@@ -67,7 +67,7 @@ impl Sessions {
 
     /// Returns all calls that wait to be resumed, if new ones are among them. The caller must read them
     /// or pass them to [`Self::resume`].
-    pub(super) fn take_unranked(&mut self) -> Vec<CallId> {
+    pub(crate) fn take_unranked(&mut self) -> Vec<CallId> {
         if !self.unranked.is_empty() {
             self.unranked.extend(self.ranked.drain(..));
         }
@@ -75,16 +75,16 @@ impl Sessions {
     }
 
     /// Queues calls to be read in the given order.
-    pub(super) fn resume(&mut self, calls: Vec<CallId>) {
+    pub(crate) fn resume(&mut self, calls: Vec<CallId>) {
         self.ranked.extend(calls);
     }
 
-    pub(super) fn anchors(&self) -> BTreeSet<SocketAddr> {
+    pub(crate) fn anchors(&self) -> BTreeSet<SocketAddr> {
         self.held.keys().copied().collect()
     }
 
     /// Replaces the anchors of this node. The sessions of the others run until `overlap_end`.
-    pub(super) fn hold(&mut self, anchors: BTreeSet<SocketAddr>, overlap_end: Instant) {
+    pub(crate) fn hold(&mut self, anchors: BTreeSet<SocketAddr>, overlap_end: Instant) {
         for until in self.held.values_mut() {
             until.get_or_insert(overlap_end);
         }
@@ -96,12 +96,12 @@ impl Sessions {
         self.expire(Instant::now());
     }
 
-    pub(super) fn next_expiry(&self) -> Option<Instant> {
+    pub(crate) fn next_expiry(&self) -> Option<Instant> {
         self.held.values().flatten().min().copied()
     }
 
     /// Removes the sessions of the anchors whose overlap has ended.
-    pub(super) fn expire(&mut self, now: Instant) {
+    pub(crate) fn expire(&mut self, now: Instant) {
         let ended = self.held.extract_if(.., |_, until| until.is_some_and(|at| at <= now));
         let calls: Vec<_> = ended.flat_map(|(anchor, _)| calls_at(&self.index, anchor)).collect();
         for call in calls {
@@ -115,7 +115,7 @@ impl Sessions {
     }
 
     /// Records the current state of a call. `None` means that it has ended or is not relayed.
-    pub(super) fn update(&mut self, call: CallId, relayed: Option<Relayed>) {
+    pub(crate) fn update(&mut self, call: CallId, relayed: Option<Relayed>) {
         match &relayed {
             Some(relayed) => self.index.insert(call, relayed.anchors.clone()),
             None => self.index.remove(&call),
@@ -125,13 +125,13 @@ impl Sessions {
 
     /// Sends the sessions of a restarted worker again. They are read again first, because the quality
     /// totals that they continue from change without an action.
-    pub(super) fn resend(&mut self, calls: Vec<CallId>) {
+    pub(crate) fn resend(&mut self, calls: Vec<CallId>) {
         self.lost.extend(&calls);
         self.unranked.extend(calls);
     }
 
     /// Returns the addresses that carry sessions, if they may have changed.
-    pub(super) fn take_addresses(&mut self) -> Option<BTreeSet<IpAddr>> {
+    pub(crate) fn take_addresses(&mut self) -> Option<BTreeSet<IpAddr>> {
         std::mem::take(&mut self.has_changed).then(|| self.endpoints.keys().copied().collect())
     }
 
@@ -156,7 +156,7 @@ impl Sessions {
 }
 
 /// Sorts calls by their last packet, latest first, given what the relay has learned about each.
-pub(super) fn rank(calls: &mut [CallId], learned: impl Fn(CallId) -> Option<MediaState>) {
+pub(crate) fn rank(calls: &mut [CallId], learned: impl Fn(CallId) -> Option<MediaState>) {
     // A latch or a key without a report on quality means that the audio has only just begun.
     let last_audio = |learned: MediaState| learned.last_packet.unwrap_or(Millis(u64::MAX));
     calls.sort_by_cached_key(|call| Reverse(learned(*call).map(last_audio)));
@@ -170,7 +170,7 @@ fn calls_at(
 }
 
 #[cfg(test)]
-pub(super) mod tests {
+pub(crate) mod tests {
     use std::net::Ipv4Addr;
     use std::time::Duration;
 
@@ -179,7 +179,7 @@ pub(super) mod tests {
     const CALL: CallId = CallId { slot: SlotId(3), nonce: 7 };
     const ANCHOR: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 5060);
 
-    pub(in crate::media) fn session(call: CallId, moves: u32) -> Session {
+    pub(crate) fn session(call: CallId, moves: u32) -> Session {
         Session {
             call,
             moves,

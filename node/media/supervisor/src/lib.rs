@@ -31,7 +31,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt as _;
-use holdline_call::MediaRelay;
 use holdline_cluster::ownership::SlotTable;
 use holdline_model::media::{MediaState, Observed};
 use holdline_model::{CallId, CallRecord, Format, NodeUp, SlotId};
@@ -44,8 +43,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use tracing::warn;
 
-pub use audio::{AudioHealth, AudioLink, AudioTools, SoundFile};
-pub(crate) use audio::{ClusterHandles, Recorder};
+pub use audio::{AudioHealth, AudioLink, AudioTools, ClusterHandles, Recorder, SoundFile};
 pub use child::ChildRelay;
 pub use health::MediaHealth;
 pub use runs::WorkerLink;
@@ -82,18 +80,20 @@ pub type RelayLink = WorkerLink<ToRelay, FromRelay>;
 #[derive(Clone, Debug)]
 pub struct MediaParts {
     pub relay: Arc<dyn Relay>,
-    pub settings: MediaRelay,
+    /// The same on all nodes.
+    pub keys: Arc<MediaKeys>,
+    pub ports: RangeInclusive<u16>,
 }
 
 /// The sources of the trunks' addresses, whose SIP ports the relay must know.
 #[derive(Debug)]
-pub(crate) struct TrunkAddresses {
-    pub(crate) config: watch::Receiver<Arc<ActiveConfig>>,
-    pub(crate) names: KnownNames,
+pub struct TrunkAddresses {
+    pub config: watch::Receiver<Arc<ActiveConfig>>,
+    pub names: KnownNames,
 }
 
 /// Starts the supervisor. It publishes the addresses that carry sessions in `in_use`.
-pub(crate) fn start(
+pub fn start(
     runtime: &NodeRuntime,
     cluster: &ClusterHandles,
     me: &NodeUp,
@@ -128,8 +128,8 @@ pub(crate) fn start(
         applied: replica.raft.subscribe(),
         workers,
         audio,
-        keys: Arc::clone(&parts.settings.keys),
-        ports: parts.settings.ports.clone(),
+        keys: Arc::clone(&parts.keys),
+        ports: parts.ports.clone(),
         trunks,
         sessions: Sessions::default(),
         unscanned: VecDeque::new(),

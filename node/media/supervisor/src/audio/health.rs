@@ -11,7 +11,7 @@ use holdline_relay::protocol::RelayStatus;
 use parking_lot::Mutex;
 
 use super::pool::Pool;
-use crate::media::overload::Overload;
+use crate::overload::Overload;
 
 /// The health of the node's audio workers and of its speech.
 #[derive(Debug, Default)]
@@ -73,7 +73,7 @@ impl AudioHealth {
     }
 
     /// Updates [`Self::is_overloaded`]. Call it several times a second.
-    pub(in crate::media) fn check_overload(&self, now: Instant) {
+    pub(crate) fn check_overload(&self, now: Instant) {
         self.workers.lock().values_mut().for_each(|worker| worker.overload.advance(now));
     }
 

@@ -29,7 +29,7 @@ mod queue;
 mod recorder;
 mod router;
 mod sounds;
-pub(super) mod speech;
+pub(crate) mod speech;
 mod spool;
 mod stream;
 mod taps;
@@ -56,7 +56,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
 pub use self::health::AudioHealth;
-pub(crate) use self::recorder::Recorder;
+pub use self::recorder::Recorder;
 
 use holdline_runtime::NodeRuntime;
 use holdline_runtime::active_config::ActiveConfig;
@@ -105,27 +105,28 @@ pub struct SoundFile {
 }
 
 /// The ways in which a node's media reaches the rest of the cluster.
-pub(crate) struct ClusterHandles {
-    pub(crate) replica: Replica,
-    pub(crate) forwarder: Forwarder,
-    pub(crate) recorder: Arc<Recorder>,
+#[derive(Debug)]
+pub struct ClusterHandles {
+    pub replica: Replica,
+    pub forwarder: Forwarder,
+    pub recorder: Arc<Recorder>,
 }
 
 /// What the replicated state says about the audio of a call that this node relays.
 #[derive(Debug)]
-pub(super) struct Planned {
-    pub(super) plan: AudioPlan,
-    pub(super) committed: AudioState,
-    pub(super) moves: u32,
+pub(crate) struct Planned {
+    pub(crate) plan: AudioPlan,
+    pub(crate) committed: AudioState,
+    pub(crate) moves: u32,
     /// The anchor at which this node relays the call.
-    pub(super) anchor: SocketAddr,
+    pub(crate) anchor: SocketAddr,
     /// False if the call is leaving that anchor in a planned move.
-    pub(super) is_current: bool,
+    pub(crate) is_current: bool,
 }
 
 /// The calls with audio that this node relays, and the tasks of their workers.
-pub(super) struct Audio {
-    pub(super) conferences: Arc<Conferences>,
+pub(crate) struct Audio {
+    pub(crate) conferences: Arc<Conferences>,
     load: Pool,
     /// The anchors that the slot table assigns to this node.
     generations: BTreeMap<SocketAddr, Generation>,
@@ -143,7 +144,7 @@ struct Placed {
 }
 
 impl Audio {
-    pub(super) fn new(
+    pub(crate) fn new(
         runtime: &NodeRuntime,
         cluster: &ClusterHandles,
         tools: Arc<dyn AudioTools>,
@@ -202,12 +203,12 @@ impl Audio {
         }
     }
 
-    pub(super) fn has(&self, call: CallId) -> bool {
+    pub(crate) fn has(&self, call: CallId) -> bool {
         self.calls.contains_key(&call)
     }
 
     /// Replaces the anchors of this node. Returns the calls that must be read again.
-    pub(super) fn hold(&mut self, generations: BTreeMap<SocketAddr, Generation>) -> Vec<CallId> {
+    pub(crate) fn hold(&mut self, generations: BTreeMap<SocketAddr, Generation>) -> Vec<CallId> {
         let before = std::mem::replace(&mut self.generations, generations);
         if self.generations.keys().any(|anchor| !before.contains_key(anchor)) {
             self.gained_at = Instant::now();
@@ -218,7 +219,7 @@ impl Audio {
     }
 
     /// Starts or updates a call whose session is at the relay's worker with this index.
-    pub(super) fn put(&mut self, call: CallId, index: usize, planned: Planned) {
+    pub(crate) fn put(&mut self, call: CallId, index: usize, planned: Planned) {
         let Planned { plan, committed, moves, anchor, is_current } = planned;
         // A call's own load does not count against it.
         let was_participant = self.calls.remove(&call).is_some_and(|placed| placed.is_participant);
@@ -243,17 +244,17 @@ impl Audio {
     }
 
     /// Stops a call that has ended, or that needs no audio any more.
-    pub(super) fn end(&mut self, call: CallId) {
+    pub(crate) fn end(&mut self, call: CallId) {
         self.remove(call, Update::Ended);
     }
 
     /// Stops a call that another node continues.
-    pub(super) fn lose(&mut self, call: CallId) {
+    pub(crate) fn lose(&mut self, call: CallId) {
         self.remove(call, Update::Lost);
     }
 
     /// Passes on a digit that the relay has received.
-    pub(super) fn press(&self, call: CallId, digit: Pressed) {
+    pub(crate) fn press(&self, call: CallId, digit: Pressed) {
         if let Some(placed) = self.calls.get(&call) {
             placed.worker.press(call, digit);
         }

@@ -30,8 +30,8 @@ use super::sounds::Sounds;
 use super::stream::Connector;
 use super::taps::Taps;
 use super::{AudioHealth, AudioTools, playback};
-use crate::media::reports::Reports;
-use crate::media::runs::Runs;
+use crate::reports::Reports;
+use crate::runs::Runs;
 
 /// What the tasks of all workers share.
 pub(super) struct Services {

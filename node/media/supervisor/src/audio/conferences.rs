@@ -28,7 +28,7 @@ use super::worker::{Mailboxes, Services};
 
 /// The supervisor's messages for the tasks. Only the latest state of each thing is kept, so none is dropped.
 #[derive(Debug, Default)]
-pub(in crate::media) struct Conferences {
+pub(crate) struct Conferences {
     stale: Mutex<Stale>,
     marked: Notify,
     unread: Mutex<Unread>,
@@ -50,17 +50,17 @@ struct Unread {
 }
 
 impl Conferences {
-    pub(in crate::media) fn mark(&self, conference: ConferenceId) {
+    pub(crate) fn mark(&self, conference: ConferenceId) {
         self.stale.lock().some.insert(conference);
         self.marked.notify_one();
     }
 
-    pub(in crate::media) fn mark_all(&self) {
+    pub(crate) fn mark_all(&self) {
         self.stale.lock().is_all = true;
         self.marked.notify_one();
     }
 
-    pub(in crate::media) fn set_owners(&self, owners: BTreeMap<SlotId, NodeId>) {
+    pub(crate) fn set_owners(&self, owners: BTreeMap<SlotId, NodeId>) {
         self.unread.lock().owners = Some(owners);
         self.changed.notify_one();
     }

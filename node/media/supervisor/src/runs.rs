@@ -16,7 +16,7 @@ pub struct WorkerLink<C, E> {
 }
 
 #[derive(Debug)]
-pub(super) struct Runs<C, E> {
+pub(crate) struct Runs<C, E> {
     link: Option<WorkerLink<C, E>>,
     /// When the run began. Without a link, when the next one begins.
     starts_at: Instant,
@@ -25,32 +25,32 @@ pub(super) struct Runs<C, E> {
 }
 
 impl<C, E> Runs<C, E> {
-    pub(super) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self { link: None, starts_at: Instant::now(), crashes: 0 }
     }
 
-    pub(super) const fn is_crash_looping(&self) -> bool {
+    pub(crate) const fn is_crash_looping(&self) -> bool {
         self.crashes > IMMEDIATE_RESTARTS
     }
 
     /// Returns when the next run is due, or `None` during a run.
-    pub(super) fn next_start(&self) -> Option<Instant> {
+    pub(crate) fn next_start(&self) -> Option<Instant> {
         self.link.is_none().then_some(self.starts_at)
     }
 
-    pub(super) fn started(&mut self, link: WorkerLink<C, E>) {
+    pub(crate) fn started(&mut self, link: WorkerLink<C, E>) {
         self.link = Some(link);
         self.starts_at = Instant::now();
     }
 
-    pub(super) fn failed(&mut self) {
+    pub(crate) fn failed(&mut self) {
         self.link = None;
         self.crashes = self.crashes.saturating_add(1);
         self.starts_at = Instant::now() + restart_delay(self.crashes);
     }
 
     /// Notes that the worker has sent a status.
-    pub(super) fn heartbeat(&mut self) {
+    pub(crate) fn heartbeat(&mut self) {
         if self.starts_at.elapsed() >= STABLE_AFTER {
             self.crashes = 0;
         }
@@ -58,7 +58,7 @@ impl<C, E> Runs<C, E> {
 
     /// Returns false if the queue is full, which is a failure. A worker that is not running misses
     /// nothing, because its next run is sent everything.
-    pub(super) fn send(&self, command: C) -> bool {
+    pub(crate) fn send(&self, command: C) -> bool {
         let sent = self.link.as_ref().map(|link| link.commands.try_send(command));
         let is_full = matches!(sent, Some(Err(TrySendError::Full(_))));
         if is_full {
@@ -68,13 +68,13 @@ impl<C, E> Runs<C, E> {
     }
 
     /// Sends a command that may be lost, unless `limit` commands are waiting. Returns whether it did.
-    pub(super) fn offer(&self, command: C, limit: usize) -> bool {
+    pub(crate) fn offer(&self, command: C, limit: usize) -> bool {
         let Some(WorkerLink { commands, .. }) = &self.link else { return false };
         commands.max_capacity() - commands.capacity() < limit && commands.try_send(command).is_ok()
     }
 
     /// Polls for the next event, which is `None` if the run has failed.
-    pub(super) fn poll_event(&mut self, cx: &mut Context<'_>) -> Poll<Option<E>> {
+    pub(crate) fn poll_event(&mut self, cx: &mut Context<'_>) -> Poll<Option<E>> {
         self.link.as_mut().map_or(Poll::Pending, |link| link.events.poll_recv(cx))
     }
 }

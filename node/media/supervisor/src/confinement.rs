@@ -41,7 +41,7 @@ const FORBIDDEN: [libc::c_long; 6] = [
 ///
 /// # Errors
 /// The kernel, the service or the container does not allow Landlock or seccomp.
-pub(super) fn confine_thread(scratch: Option<&Path>) -> io::Result<()> {
+pub(crate) fn confine_thread(scratch: Option<&Path>) -> io::Result<()> {
     let failed = |cause: String| {
         io::Error::other(format!(
             "cannot sandbox it ({cause}): enable Landlock and seccomp, or set speech.sandbox = false"

@@ -29,7 +29,7 @@ const MAX_LEVEL: Duration = Duration::from_secs(10);
 const MAX_STEP: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Default)]
-pub(super) struct Overload {
+pub(crate) struct Overload {
     /// When the last status arrived. `None` if the worker has exited since.
     status_at: Option<Instant>,
     behind_until: Option<Instant>,
@@ -40,7 +40,7 @@ pub(super) struct Overload {
 }
 
 impl Overload {
-    pub(super) fn status(&mut self, status: &RelayStatus, now: Instant) {
+    pub(crate) fn status(&mut self, status: &RelayStatus, now: Instant) {
         let overflows = status.dropped.iter().filter(|(reason, _)| *reason == Dropped::Overflow);
         let lost = overflows.fold(0_u64, |sum, (_, count)| sum.saturating_add(*count));
         let all = status.packets.saturating_add(lost);
@@ -52,12 +52,12 @@ impl Overload {
     }
 
     /// Notes that the worker has exited. Its silence is then no sign of overload.
-    pub(super) const fn stopped(&mut self) {
+    pub(crate) const fn stopped(&mut self) {
         self.status_at = None;
     }
 
     /// Counts the time since the previous call, which should be a fraction of a second.
-    pub(super) fn advance(&mut self, now: Instant) {
+    pub(crate) fn advance(&mut self, now: Instant) {
         let since = self.counted_until.replace(now).unwrap_or(now);
         let step = now.saturating_duration_since(since).min(MAX_STEP);
         let is_behind = self.behind_until.is_some_and(|until| now < until)
@@ -70,7 +70,7 @@ impl Overload {
             self.level >= OVERLOADED_AT || (self.is_overloaded && !self.level.is_zero());
     }
 
-    pub(super) const fn is_overloaded(&self) -> bool {
+    pub(crate) const fn is_overloaded(&self) -> bool {
         self.is_overloaded
     }
 }

@@ -67,7 +67,7 @@ impl MediaHealth {
     }
 
     /// Updates [`Self::is_overloaded`]. Call it several times a second.
-    pub(crate) fn check_overload(&self, now: Instant) {
+    pub fn check_overload(&self, now: Instant) {
         self.audio.check_overload(now);
         let was_overloaded = self.is_overloaded();
         self.conditions.lock().workers.values_mut().for_each(|worker| worker.overload.advance(now));
@@ -86,7 +86,7 @@ impl MediaHealth {
         }
     }
 
-    pub(crate) fn ports_exhausted(&self, now: Instant) {
+    pub fn ports_exhausted(&self, now: Instant) {
         if !self.is_exhausted(now) {
             warn!(
                 event = "media.ports_exhausted",
@@ -97,7 +97,7 @@ impl MediaHealth {
     }
 
     /// Records a worker's status. `is_stable` says whether all have run for long enough to be trusted.
-    pub(super) fn status(&self, index: usize, status: &RelayStatus, is_stable: bool, now: Instant) {
+    pub(crate) fn status(&self, index: usize, status: &RelayStatus, is_stable: bool, now: Instant) {
         holdline_metrics::media_packets_late_total().increment(status.late);
         holdline_metrics::media_packets_total().increment(status.packets);
         holdline_metrics::media_bytes_total().increment(status.bytes);
@@ -121,7 +121,7 @@ impl MediaHealth {
     }
 
     /// Records that a worker has failed. `is_crash_looping` says whether any keeps failing.
-    pub(super) fn stopped(&self, index: usize, is_crash_looping: bool) {
+    pub(crate) fn stopped(&self, index: usize, is_crash_looping: bool) {
         holdline_metrics::media_relay_restarts_total().increment(1);
         let mut conditions = self.conditions.lock();
         conditions.is_crash_looping = is_crash_looping;

@@ -17,7 +17,7 @@ use super::confinement::confine_thread;
 
 /// Why a process has produced no output.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum FilterError {
+pub(crate) enum FilterError {
     #[error("the process cannot be run: {0}")]
     Io(#[from] io::Error),
     #[error("the process took longer than {0:?}")]
@@ -46,7 +46,7 @@ impl Drop for ProcessGroup {
 }
 
 /// Returns the output of `command` for `input`. The caller must limit how many run at once.
-pub(super) async fn filter(
+pub(crate) async fn filter(
     command: Command,
     is_confined: bool,
     input: Vec<u8>,

@@ -13,7 +13,7 @@ use holdline_runtime::peer_index::advertised_address;
 /// are those of the relay, and `advertised` its addresses as the trunks of rows know them.
 ///
 /// The sockets of those trunks are too many to list. The relay's other rules keep SIP away from them.
-pub(super) fn reserved(
+pub(crate) fn reserved(
     nodes: &[NodeRecord],
     trunks: &[Trunk],
     advertised: impl IntoIterator<Item = IpAddr>,

@@ -34,7 +34,7 @@ use super::spool::{Buffered, Horizon, Spool, claim};
 
 /// The handle of the writer's task.
 #[derive(Debug)]
-pub(crate) struct Recorder {
+pub struct Recorder {
     pub(super) recordings: Recordings,
     clock: Clock,
     unread: Mutex<Unread>,
@@ -75,7 +75,7 @@ struct Entry {
 
 impl Recorder {
     /// Starts the writer. On a node with a relay, it also probes the store.
-    pub(crate) fn start(
+    pub fn start(
         runtime: &NodeRuntime,
         replica: Replica,
         recordings: Recordings,
@@ -124,7 +124,7 @@ impl Recorder {
     }
 
     /// Stops all recordings of this node, and waits briefly until their audio is stored and committed.
-    pub(crate) async fn flush(&self) {
+    pub async fn flush(&self) {
         let (flush, flushed) = oneshot::channel();
         self.unread.lock().flush = Some(flush);
         self.changed.notify_one();

@@ -21,9 +21,9 @@ use super::runs::Runs;
 use super::{MediaHealth, RelayLink};
 
 /// Starts a run of the worker with an index.
-pub(super) type Connect = Box<dyn Fn(usize) -> io::Result<RelayLink> + Send + Sync>;
+pub(crate) type Connect = Box<dyn Fn(usize) -> io::Result<RelayLink> + Send + Sync>;
 
-pub(super) struct Workers {
+pub(crate) struct Workers {
     connect: Connect,
     limit: NonZeroUsize,
     health: Arc<MediaHealth>,
@@ -55,7 +55,7 @@ impl Worker {
 }
 
 impl Workers {
-    pub(super) fn new(connect: Connect, limit: NonZeroUsize, health: Arc<MediaHealth>) -> Self {
+    pub(crate) fn new(connect: Connect, limit: NonZeroUsize, health: Arc<MediaHealth>) -> Self {
         Self {
             connect,
             limit,
@@ -67,21 +67,21 @@ impl Workers {
         }
     }
 
-    pub(super) fn is_crash_looping(&self) -> bool {
+    pub(crate) fn is_crash_looping(&self) -> bool {
         self.all.iter().any(Worker::is_crash_looping)
     }
 
-    pub(super) fn next_start(&self) -> Option<Instant> {
+    pub(crate) fn next_start(&self) -> Option<Instant> {
         self.all.iter().filter_map(|worker| worker.runs.next_start()).min()
     }
 
     /// Returns the index of the worker that has a call's session.
-    pub(super) fn index_of(&self, call: CallId) -> Option<usize> {
+    pub(crate) fn index_of(&self, call: CallId) -> Option<usize> {
         self.placed.get(&call).copied()
     }
 
     /// Starts the workers that are due. Returns their calls, whose sessions must be sent again.
-    pub(super) fn start_due(&mut self, now: Instant) -> Vec<CallId> {
+    pub(crate) fn start_due(&mut self, now: Instant) -> Vec<CallId> {
         let mut calls = Vec::new();
         for index in 0..self.all.len() {
             if self.all[index].runs.next_start().is_some_and(|at| at <= now) && self.start(index) {
@@ -115,7 +115,7 @@ impl Workers {
     }
 
     /// Sends the reserved addresses to all workers if they have changed.
-    pub(super) fn reserve(&mut self, reserved: Reserved) {
+    pub(crate) fn reserve(&mut self, reserved: Reserved) {
         if reserved != self.reserved {
             self.reserved.clone_from(&reserved);
             self.send(ToRelay::Reserved(reserved));
@@ -123,7 +123,7 @@ impl Workers {
     }
 
     /// Sends a command to the worker of its call, or to all if it concerns no call.
-    pub(super) fn send(&mut self, command: ToRelay) {
+    pub(crate) fn send(&mut self, command: ToRelay) {
         match &command {
             ToRelay::Put(session) => {
                 let index = self.place(session.call);
@@ -169,7 +169,7 @@ impl Workers {
 
     /// Waits for an event of any worker. Returns it with the worker's index, or `None` if it has been
     /// dealt with. It is cancel-safe.
-    pub(super) async fn receive(&mut self) -> Option<(usize, FromRelay)> {
+    pub(crate) async fn receive(&mut self) -> Option<(usize, FromRelay)> {
         let event = poll_fn(|cx| self.poll_event(cx)).await;
         let index = self.turn;
         match &event {

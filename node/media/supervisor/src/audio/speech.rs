@@ -13,7 +13,7 @@ use holdline_model::audio::Speech;
 use serde_json::json;
 use tokio::time::Instant;
 
-use crate::media::filter::{FilterError, filter};
+use crate::filter::{FilterError, filter};
 
 /// Why an attempt has failed.
 enum Failure {
@@ -23,10 +23,7 @@ enum Failure {
 }
 
 /// Returns a WAV file. A voice or language that the engine rejects is replaced by a more common one.
-pub(in crate::media) async fn speak(
-    config: SpeechConfig,
-    speech: Speech,
-) -> Result<Vec<u8>, String> {
+pub(crate) async fn speak(config: SpeechConfig, speech: Speech) -> Result<Vec<u8>, String> {
     let deadline = Instant::now() + config.timeout;
     let mut cause = String::new();
     for choice in choices(&config, &speech) {
