@@ -231,7 +231,7 @@ impl TestCluster {
         let until = self.control.replica.clock.now().plus_ms(DAY_MS);
         let (reply, outcome) = oneshot::channel();
         let ban = BanEvent::Add { block, until, scope: BanScope::New, reply };
-        self.control.switch.protection.submit(ban);
+        self.control.services.protection.submit(ban);
         self.block_on(outcome).unwrap().unwrap();
     }
 

@@ -3,7 +3,7 @@
 //! This crate contains wiring, not policy. The message path is in `node/switch`, the background
 //! tasks are in `node/manage/control` and `node/records/delivery`, and TLS between nodes is in `node/platform/trust`.
 //!
-//! Startup order: data directory, storage, Raft, sockets, switch, RPC server, gossip, delivery,
+//! Startup order: data directory, storage, Raft, sockets, services, switch, RPC server, gossip, delivery,
 //! control, admin API. Shutdown order: drain the slots, transfer leadership, stop everything else.
 
 mod admin;
@@ -23,6 +23,7 @@ pub mod open_files;
 mod options;
 mod rpc;
 mod runner;
+mod services;
 mod sip;
 mod sip_probe;
 mod start;

@@ -1,4 +1,4 @@
-//! Connects the switch to its media relay.
+//! Connects the node to its media relay.
 
 use std::sync::Arc;
 

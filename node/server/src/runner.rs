@@ -66,7 +66,7 @@ impl<M: Machine> NodeRunner for Node<M> {
         // Stop all tasks however this function returns.
         let _halt = halt.clone().drop_guard();
         let runtime = NodeRuntime { config: Arc::new(config), clock, tasks, halt, failed };
-        let RunningNode { raft, switch, revocations, stopping, handle } =
+        let RunningNode { raft, table, switch, recorder, revocations, stopping, handle } =
             start(&self.machine, &runtime, join_state, timing, &metrics, relay, &raft_threads)
                 .await?;
         phase.send_replace(NodePhase::Running(handle));
@@ -79,8 +79,8 @@ impl<M: Machine> NodeRunner for Node<M> {
         };
         if outcome.is_ok() {
             stopping.send_replace(true);
-            holdline_control::drain(&runtime, &raft, &switch).await;
-            switch.flush_recordings().await;
+            holdline_control::drain(&runtime, &raft, &table, &*switch).await;
+            recorder.flush().await;
         }
         raft.shutdown().await;
         outcome.map_err(Into::into)

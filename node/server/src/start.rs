@@ -10,10 +10,11 @@ use holdline_control::active_config::ConfigLoader;
 use holdline_control::raft_timing::RaftTiming;
 use holdline_control::{Control, ControlParts, NodeMonitor, alarms};
 use holdline_raft::{Lease, RaftHandle, RaftNode};
+use holdline_runtime::table::SharedTable;
 use holdline_runtime::{NodeRuntime, Replica};
 use holdline_storage::{DataDir, DataDirError};
-use holdline_supervisor::Relay;
-use holdline_switch::{Sources, Switch, SwitchParts};
+use holdline_supervisor::{Recorder, Relay};
+use holdline_switch::{Sources, Switch};
 use holdline_transport::virtual_ip::{self, AddressMover};
 use holdline_transport::{Tls, TlsFiles};
 use holdline_trust::Revocations;
@@ -27,14 +28,17 @@ use crate::links::PeerLinks;
 use crate::machine::Machine;
 use crate::node_runner::NodeHandle;
 use crate::options::{self, GROUP};
+use crate::services::{self, ServiceParts};
 use crate::sip::{self, SipTransports};
-use crate::{NodeError, admin, contact_host, gossip, keys, media};
+use crate::{NodeError, admin, contact_host, gossip, media};
 
 /// The handles that are needed to supervise and stop a node.
 #[derive(Debug)]
 pub(crate) struct RunningNode {
     pub(crate) raft: RaftHandle,
-    pub(crate) switch: Switch,
+    pub(crate) table: SharedTable,
+    pub(crate) switch: Arc<Switch>,
+    pub(crate) recorder: Arc<Recorder>,
     pub(crate) revocations: Revocations,
     pub(crate) stopping: watch::Sender<bool>,
     pub(crate) handle: NodeHandle,
@@ -76,37 +80,39 @@ pub(crate) async fn start<M: Machine>(
     let undelivered = ports.sockets().undelivered();
     let forwarder = Forwarder::new(forwarding, tasks.clone(), halt.clone());
     let replica = Replica::new(runtime, raft.clone(), forwarder.clone());
-    let parts = SwitchParts {
+    let parts = ServiceParts {
         replica: replica.clone(),
-        forwarder,
+        forwarder: forwarder.clone(),
         gossip: Arc::clone(&gossip),
         ports,
         locator,
         mover,
         config: active.subscribe(),
         announcement,
-        nonce_key: keys::nonce_key(&config.cluster.key),
         disk: machine.space(&data_dir),
         media: media::parts(config, relay),
         recordings: machine.recordings(config),
         application: machine.simulated_application(),
     };
-    let switch = Switch::start(runtime, &parts)?;
+    let (services, recorder, switch) = services::start(runtime, parts)?;
+    let switch = Arc::new(switch);
+    let table = services.table.clone();
 
     let outbox = holdline_delivery::start(
         runtime,
         &replica,
-        &switch.config,
-        &switch.auth_tokens,
+        &services.config,
+        &services.auth_tokens,
         machine.alarm_sender(),
     );
     let revocations = links.revocations();
     let stopping = watch::Sender::new(false);
     let parts = ControlParts {
         replica,
+        services,
         switch: switch.clone(),
         outbox,
-        forwarder: parts.forwarder.clone(),
+        forwarder,
         gossip,
         data_dir: Arc::new(data_dir),
         keyring: links.keyring.clone(),
@@ -127,7 +133,7 @@ pub(crate) async fn start<M: Machine>(
     tasks.spawn_on(halt.clone().run_until_cancelled_owned(watchdog), raft_threads);
     let certificates = open_admin(machine, runtime, &control, &parts.sip_tls, &links).await?;
     let handle = NodeHandle { node: Arc::clone(&control.node), certificates, exit_notice };
-    Ok(RunningNode { raft, switch, revocations, stopping, handle })
+    Ok(RunningNode { raft, table, switch, recorder, revocations, stopping, handle })
 }
 
 /// Creates the mover and releases this node's own virtual IPs, which a killed process may have left.

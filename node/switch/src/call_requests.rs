@@ -1,4 +1,4 @@
-//! What the API asks of the shard that owns a call, and the replies that wait for a commit.
+//! The replies to what the API asks of the shard that owns a call, while they wait for a commit.
 //!
 //! Invariant: a call or an order is acknowledged only after its commit. A dropped reply means that
 //! the outcome is unknown, and the request may be repeated.
@@ -8,34 +8,9 @@ use std::net::SocketAddr;
 
 use holdline_cluster::ownership::SlotTable;
 use holdline_model::access::Sha256Hash;
-use holdline_model::program::{CallError, NewCall, Order};
+use holdline_model::program::CallError;
 use holdline_model::{CallId, Millis, NodeId, SlotId};
-use serde::{Deserialize, Serialize};
-use tokio::sync::oneshot;
-
-/// A request to the owner of a slot. Repeating it has no further effect.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub enum CallRequest {
-    Place(SlotId, Box<NewCall>),
-    /// The number identifies the order.
-    Order(CallId, u64, Box<Order>),
-    /// Acknowledged once the call's engine has it, which is before the call has ended.
-    HangUp(CallId),
-}
-
-/// Receives the call that a request has placed or changed.
-pub type CallReply = oneshot::Sender<Result<CallId, CallError>>;
-
-impl CallRequest {
-    /// Returns the slot whose owner serves the request.
-    #[must_use]
-    pub const fn slot(&self) -> SlotId {
-        match self {
-            Self::Place(slot, _) => *slot,
-            Self::Order(call, ..) | Self::HangUp(call) => call.slot,
-        }
-    }
-}
+use holdline_runtime::switch_handle::CallReply;
 
 /// The replies that wait for a commit, by call and order. An admission has no order.
 #[derive(Debug, Default)]
@@ -113,6 +88,7 @@ const MAX_AGE_MS: u64 = 600_000;
 
 #[cfg(test)]
 mod tests {
+    use tokio::sync::oneshot;
     use tokio::sync::oneshot::error::TryRecvError;
 
     use super::*;

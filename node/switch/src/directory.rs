@@ -21,11 +21,11 @@ const MAX_DELIVERED_CALLS: usize = 4;
 /// Reads the replicated state synchronously. Each read is one key lookup, almost always served from
 /// memory.
 #[derive(Debug)]
-pub struct StateDirectory {
-    pub state: StateReader,
-    pub raft: RaftHandle,
+pub(crate) struct StateDirectory {
+    pub(crate) state: StateReader,
+    pub(crate) raft: RaftHandle,
     /// `None` for an engine that checks no passwords.
-    pub logins: Option<Arc<dyn LoginCounts>>,
+    pub(crate) logins: Option<Arc<dyn LoginCounts>>,
 }
 
 impl Directory for StateDirectory {

@@ -48,8 +48,9 @@ use crate::destination::{self, Destination};
 use crate::egress::Egress;
 use crate::report::dropped;
 use crate::shard::ToShard;
+use crate::shard_of::shard_of;
 use crate::trunks::{ToTrunks, TrunkSender};
-use crate::{isolated, report, shard_of, unanswered};
+use crate::{isolated, report, unanswered};
 
 /// The dispatcher task.
 #[derive(Debug)]

@@ -44,7 +44,7 @@ pub(crate) struct Sighting {
     pub(crate) heard_at: Option<Millis>,
     /// How much of the time since then this node was stalled, and could not hear the holder.
     pub(crate) stalled_ms: u64,
-    /// See [`crate::Switch::uncommitted_since`], as the holder reports it.
+    /// See [`holdline_runtime::switch_handle::SwitchStatus::uncommitted_since`], as the holder reports it.
     pub(crate) uncommitted_since: Option<Millis>,
 }
 

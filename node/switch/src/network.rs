@@ -26,7 +26,7 @@ impl HostRoutes for Network {
 }
 
 /// Returns the listeners of all nodes, with the routes of this host.
-pub fn listeners(table: &SlotTable, ports: &Ports) -> Listeners {
+pub(crate) fn listeners(table: &SlotTable, ports: &Ports) -> Listeners {
     let groups = table.listeners().map(|(_, listeners)| listeners.to_vec()).collect();
     Listeners::new(groups).with_routes(Arc::new(Network(ports.clone())))
 }

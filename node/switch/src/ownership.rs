@@ -31,6 +31,7 @@ use holdline_raft::{Action, AppliedEffect, Impairment, Lease, Subscription};
 use holdline_routing::Listeners;
 use holdline_runtime::Replica;
 use holdline_runtime::pulse::Pulse;
+use holdline_runtime::switch_handle::OwnershipProgress;
 use holdline_runtime::table::{SharedTable, concerns_slots};
 use holdline_storage::StateReader;
 use holdline_supervisor::MediaHealth;
@@ -44,7 +45,7 @@ use tracing::{error, info, warn};
 use crate::gaps::{GapWatch, Sighting};
 use crate::owned_slots::{OwnedSlots, SlotChange};
 use crate::shard::ToShard;
-use crate::shard_of;
+use crate::shard_of::shard_of;
 use crate::unacquired::Unacquired;
 
 /// The reconciler task.
@@ -103,39 +104,6 @@ impl ExclusiveAddresses {
         let mut fixed = self.table.load().fixed_addresses_of(self.me);
         fixed.retain(|addr| self.configured.contains(addr));
         fixed
-    }
-}
-
-/// The reconciler's status.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct OwnershipProgress {
-    /// Whether this incarnation has been announced.
-    pub is_live: bool,
-    /// The number of slots that this node serves.
-    pub slots: usize,
-    /// The number of slots whose calls are being loaded.
-    pub recovering: usize,
-    /// The number of virtual IPs that should be bound but are not.
-    pub addresses_missing: usize,
-    /// The number of virtual IPs that are held both here and on another host.
-    pub addresses_elsewhere: usize,
-    /// Since when `addresses_missing` has been above zero.
-    missing_since: Option<Instant>,
-}
-
-impl OwnershipProgress {
-    /// Returns how long virtual IPs have been missing without interruption.
-    pub fn addresses_missing_for(&self, now: Instant) -> Duration {
-        self.missing_since.map(|at| now.saturating_duration_since(at)).unwrap_or_default()
-    }
-
-    /// Updates the address counts, and returns whether they changed.
-    fn set_addresses(&mut self, missing: usize, elsewhere: usize, now: Instant) -> bool {
-        let before = *self;
-        self.addresses_missing = missing;
-        self.addresses_elsewhere = elsewhere;
-        self.missing_since = (missing > 0).then_some(self.missing_since.unwrap_or(now));
-        *self != before
     }
 }
 

@@ -40,7 +40,7 @@ const FAILURE_MEMORY_MS: u64 = 600_000;
 
 /// The node's client of the webhook.
 #[derive(Debug)]
-pub struct PushSender {
+pub(crate) struct PushSender {
     config: watch::Receiver<Arc<ActiveConfig>>,
     clock: Clock,
     calls: Mutex<BTreeMap<Name, usize>>,
@@ -112,7 +112,7 @@ impl PushSender {
     }
 
     /// Returns why the webhook keeps failing, if it does.
-    pub fn failure(&self) -> Option<String> {
+    pub(crate) fn failure(&self) -> Option<String> {
         let (count, at, cause) = self.failures.lock().clone()?;
         let is_recent = self.clock.now().since(at) < FAILURE_MEMORY_MS;
         (count >= MIN_FAILURES && is_recent && self.config.borrow().shared.push.is_some())

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
-use holdline_model::{Command, Flow, Name, SetTrunkRegistration, TrunkRegistration};
+use holdline_model::{Command, Flow, Name, SetTrunkRegistration};
 use holdline_routing::{
     RegistrationOutcome, RegistrationOutput, Registrations, Site, Surroundings,
 };
@@ -17,7 +17,6 @@ use holdline_runtime::Replica;
 use holdline_runtime::active_config::ActiveConfig;
 use holdline_runtime::names::KnownNames;
 use holdline_sip::message::Message;
-use holdline_storage::StateReader;
 use tokio::sync::{mpsc, watch};
 use tokio::time::MissedTickBehavior;
 use tracing::{info, warn};
@@ -32,12 +31,6 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// A response to one of our REGISTERs, or such a request that could not be sent.
 pub(crate) type ToRegistrations = (Flow, Message);
-
-/// Returns the cluster's registrations with carriers, or `None` if they cannot be read.
-pub fn stored(state: &StateReader) -> Option<Vec<TrunkRegistration>> {
-    let records = state.scan_keyed(&[], usize::MAX).ok()?;
-    Some(records.into_iter().map(|(_, record)| record).collect())
-}
 
 #[derive(Debug)]
 pub(crate) struct Registrant {
@@ -99,7 +92,7 @@ impl Registrant {
     }
 
     fn reconcile(&self, core: &mut Registrations, reported: &mut BTreeMap<Name, u32>) {
-        let state = self.replica.state.clone();
+        let state = &self.replica.state;
         let version = self.config.borrow().version;
         // A configuration that is not the newest may lack a trunk that another node has registered.
         if state.config().is_none_or(|newest| newest.version != version) {
@@ -107,13 +100,16 @@ impl Registrant {
         }
         let has_accounts =
             self.config.borrow().shared.trunks.iter().any(|trunk| trunk.policy.account.is_some());
-        if !has_accounts && reported.is_empty() && stored(&state).is_none_or(|all| all.is_empty()) {
+        if !has_accounts
+            && reported.is_empty()
+            && self.replica.trunk_registrations().is_none_or(|all| all.is_empty())
+        {
             // An old routing table would keep the memory of all its tenants.
             return core.set_routing(Arc::clone(&self.config.borrow().routing));
         }
         let env = self.surroundings();
         let now = self.replica.clock.now();
-        let Some(stored) = stored(&state) else { return };
+        let Some(stored) = self.replica.trunk_registrations() else { return };
         reported.values_mut().for_each(|count| *count = 0);
         for trunk in env.routing.trunks().iter().filter(|trunk| trunk.policy.account.is_some()) {
             reported.entry(trunk.name.clone()).or_default();

@@ -42,6 +42,7 @@ use holdline_runtime::applications::{Applications, Fetched};
 use holdline_runtime::clock::Clock;
 use holdline_runtime::pulse::Pulse;
 use holdline_runtime::rejections::RejectionLog;
+use holdline_runtime::switch_handle::{CallReply, CallRequest};
 use holdline_sip::message::{Message, Method};
 use holdline_transport::Datagram;
 use tokio::sync::{mpsc, watch};
@@ -53,7 +54,7 @@ use self::held_inputs::HeldInputs;
 use self::new_invites::NewInvites;
 use self::tap::{TappedProposal, TraceTap};
 use self::timer_hold::TimerHold;
-use crate::call_requests::{self, CallReply, CallRequest, PendingReplies};
+use crate::call_requests::{self, PendingReplies};
 use crate::call_span;
 use crate::catch_up::CatchUp;
 use crate::egress::Egress;
@@ -67,7 +68,7 @@ use crate::trunks::{ToTrunks, TrunkSender};
     clippy::large_enum_variant,
     reason = "nearly all are engine inputs, and a box would cost an allocation for each message"
 )]
-pub enum ToShard {
+pub(crate) enum ToShard {
     /// An input for the engine.
     Engine(Input),
     /// A call to originate. The reply is sent when its admission is decided.

@@ -4,7 +4,7 @@ use holdline_model::SlotId;
 
 /// Returns the shard that runs a slot. The slot number is hashed, because a node's slots are evenly
 /// spaced and could otherwise all map to one shard.
-pub fn shard_of(slot: SlotId, shards: usize) -> usize {
+pub(crate) fn shard_of(slot: SlotId, shards: usize) -> usize {
     let mixed = u32::from(slot.0).wrapping_mul(0x9e37_79b1) >> 16;
     usize::try_from(mixed).unwrap_or(0) % shards.max(1)
 }

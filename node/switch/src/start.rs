@@ -1,36 +1,34 @@
 //! Creates the components of the switch, connects them and starts their tasks.
 
+mod handle;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize};
 
 use holdline_call::{CallCapacity, CallEngine, Directory, Input, MediaRelay};
 use holdline_cluster::forward::Forwarder;
 use holdline_cluster::gossip::Gossip;
-use holdline_history::stats::StatsService;
 use holdline_history::stats::rejected::RejectedCalls;
 use holdline_history::traces::Traces;
-use holdline_model::{Millis, Name, NodeUp};
-use holdline_protect::disk::{DiskFill, DiskGuard};
+use holdline_model::{Name, NodeUp};
+use holdline_protect::Protection;
 use holdline_protect::pressure::Pressure;
-use holdline_protect::token_leases::{self, LeaseRenewer};
-use holdline_protect::{Protection, ban_sync, overload};
-use holdline_recording::{Recordings, RecordingsParts};
+use holdline_recording::Recordings;
 use holdline_routing::{Trunks, TrunksView};
 use holdline_runtime::active_config::ActiveConfig;
-use holdline_runtime::applications::{Applications, SimulatedApplication};
-use holdline_runtime::auth_tokens::AuthTokens;
-use holdline_runtime::names::{self, KnownNames};
+use holdline_runtime::applications::Applications;
+use holdline_runtime::names::KnownNames;
 use holdline_runtime::pulse::Pulses;
+use holdline_runtime::switch_handle::OwnershipProgress;
 use holdline_runtime::table::SharedTable;
 use holdline_runtime::{NodeRuntime, Replica};
 use holdline_sip::digest::NonceKey;
-use holdline_storage::Space;
-use holdline_supervisor::{MediaHealth, MediaParts, Recorder, TrunkAddresses};
+use holdline_supervisor::{MediaHealth, MediaParts};
+use holdline_transport::Ports;
 use holdline_transport::dns::Locator;
 use holdline_transport::virtual_ip::{AddressMover, VirtualIpOptions, VirtualIps};
-use holdline_transport::{Ports, Streams};
 use tokio::sync::{mpsc, watch};
 
 use crate::backpressure::BackpressureQueue;
@@ -45,14 +43,16 @@ use crate::keepalives::KeepaliveSender;
 use crate::logins::LoginCounter;
 use crate::lookups::PendingLookups;
 use crate::network::Network;
-use crate::ownership::{self, ExclusiveAddresses, OwnershipProgress, SlotReconciler};
+use crate::ownership::{self, ExclusiveAddresses, SlotReconciler};
 use crate::parked_sends::ParkedSends;
 use crate::push::PushSender;
 use crate::registrations::{self, Registrant, ToRegistrations};
+use crate::route_test::RouteTests;
 use crate::shard::tap::TraceTap;
 use crate::shard::{self, ShardParts, ToShard};
+use crate::suspended_calls;
 use crate::trunks::{self, TrunkChannels, TrunkMonitor, TrunkSender};
-use crate::unanswered::{self, UnansweredRequests};
+use crate::unanswered::UnansweredRequests;
 
 /// The components that the switch is built on.
 #[derive(Debug)]
@@ -67,46 +67,38 @@ pub struct SwitchParts {
     /// The entry that announces this incarnation of the node.
     pub announcement: NodeUp,
     pub nonce_key: NonceKey,
-    /// The data disk, or `None` if it cannot fill up.
-    pub disk: Option<Space>,
-    /// The media relay. Without one, no call is relayed.
-    pub media: Option<MediaParts>,
-    /// Where this node stores recordings unless a bucket is configured.
-    pub recordings: Arc<dyn holdline_recording::Directory>,
-    /// Set only in the simulation.
-    pub application: Option<Arc<dyn SimulatedApplication>>,
-}
-
-/// A running switch. Clones are handles to the same one.
-#[derive(Clone, Debug)]
-pub struct Switch {
-    pub config: watch::Receiver<Arc<ActiveConfig>>,
-    pub shards: Vec<mpsc::Sender<ToShard>>,
+    /// The switch publishes the slots here.
+    pub table: SharedTable,
+    pub pulses: Pulses,
     pub protection: Arc<Protection>,
     pub traces: Arc<Traces>,
-    pub stats: Arc<StatsService>,
-    pub locator: Locator,
-    /// Set once the host names of the trunks have been looked up.
-    pub names_looked_up: Arc<AtomicBool>,
-    /// The disk fill level, if it is monitored.
-    pub fill: Option<watch::Receiver<DiskFill>>,
-    pub progress: watch::Receiver<OwnershipProgress>,
-    pub trunks: watch::Receiver<Arc<TrunksView>>,
-    pub pulses: Pulses,
-    pub push: Arc<PushSender>,
+    pub rejected: Arc<RejectedCalls>,
     pub applications: Arc<Applications>,
+    /// The media relay. Without one, no call is relayed.
+    pub relay: Option<MediaParts>,
     pub media: Arc<MediaHealth>,
-    /// `None` on a node without a relay.
-    pub relay: Option<Arc<dyn holdline_supervisor::Relay>>,
-    pub auth_tokens: AuthTokens,
+    /// The addresses that carry media sessions.
+    pub media_addresses: watch::Receiver<BTreeSet<IpAddr>>,
+    /// A call that must be recorded is admitted only while this store works.
     pub recordings: Recordings,
-    recorder: Arc<Recorder>,
+}
+
+/// A running switch.
+#[derive(Debug)]
+pub struct Switch {
+    config: watch::Receiver<Arc<ActiveConfig>>,
+    shards: Vec<mpsc::Sender<ToShard>>,
+    protection: Arc<Protection>,
+    progress: watch::Receiver<OwnershipProgress>,
+    trunks: watch::Receiver<Arc<TrunksView>>,
+    pulses: Pulses,
+    push: Arc<PushSender>,
     rejected: Arc<RejectedCalls>,
+    route_tests: RouteTests,
     to_registrations: mpsc::Sender<ToRegistrations>,
     to_isolated: mpsc::Sender<Input>,
     isolated_exit: isolated::Exit,
     replica: Replica,
-    node: holdline_model::NodeId,
     /// Whether this node has run in the cluster before.
     is_restart: bool,
     egress: Egress,
@@ -120,25 +112,13 @@ pub struct Switch {
 type TrunkCalls = Vec<watch::Receiver<BTreeMap<Name, u64>>>;
 
 impl Switch {
-    /// Returns the virtual IPs that count as lost because this node fails to acquire them.
-    #[must_use]
-    pub fn unacquired(&self) -> Vec<std::net::SocketAddr> {
-        let table = self.table().load();
-        table.unacquired().intersection(&table.addresses_of(self.node)).copied().collect()
-    }
-
     /// Starts all tasks except the dispatcher, which [`Switch::receive`] starts.
     ///
     /// # Errors
     /// Fails if the operating system provides no random numbers.
     pub fn start(runtime: &NodeRuntime, parts: &SwitchParts) -> Result<Self, getrandom::Error> {
-        let NodeRuntime { tasks, halt, .. } = runtime;
+        let Replica { node, state, .. } = &parts.replica;
         let active = Arc::clone(&parts.config.borrow());
-        let protection = start_protection(runtime, parts, &active)?;
-        let fill = parts.disk.clone().map(|space| {
-            let guard = DiskGuard { space, marks: runtime.config.storage.watermarks };
-            guard.start(Arc::clone(&protection), runtime.failed.clone(), tasks, halt.clone())
-        });
         let (shards, inputs): (Vec<_>, Vec<_>) =
             (0..runtime.config.sip.shards.get()).map(|_| mpsc::channel(SHARD_QUEUE)).unzip();
         let (publish_progress, progress) = watch::channel(OwnershipProgress::default());
@@ -147,64 +127,38 @@ impl Switch {
         runtime.spawn(refreshes);
         let (to_registrations, responses) = mpsc::channel(registrations::QUEUE);
         let (to_isolated, isolated_inputs) = mpsc::channel(isolated::QUEUE);
-        let auth_tokens = AuthTokens::new(runtime, parts.replica.clone());
-        let applications = Applications::new(
-            parts.config.clone(),
-            runtime.clock.clone(),
-            auth_tokens.clone(),
-            parts.application.clone(),
-            runtime.config.speech.transcription.is_some(),
-        );
-        let (recordings, recorder) = start_recordings(runtime, parts);
         let switch = Self {
             config: parts.config.clone(),
             replica: parts.replica.clone(),
-            node: runtime.config.node.id,
-            is_restart: parts.replica.state.node(runtime.config.node.id).is_some(),
+            is_restart: state.node(*node).is_some(),
             egress: start_egress(runtime, parts),
             calls: shards.iter().map(|_| Arc::default()).collect(),
             oldest_proposals: shards.iter().map(|_| Arc::new(AtomicU64::new(u64::MAX))).collect(),
             shards,
-            protection,
-            traces: Traces::start(
-                runtime,
-                parts.replica.state.clone(),
-                parts.config.clone(),
-                fill.clone(),
-            ),
-            stats: StatsService::start(runtime, parts.replica.state.clone(), parts.config.clone()),
-            rejected: RejectedCalls::start(
-                runtime,
-                parts.replica.clone(),
-                &parts.announcement,
-                parts.config.clone(),
-            ),
-            locator: parts.locator.clone(),
-            names_looked_up: Arc::default(),
-            pulses: Pulses::default(),
+            protection: Arc::clone(&parts.protection),
+            rejected: Arc::clone(&parts.rejected),
+            route_tests: RouteTests {
+                replica: parts.replica.clone(),
+                trunks: channels.view.clone(),
+                locator: parts.locator.clone(),
+                slots: parts.table.clone(),
+                ports: parts.ports.clone(),
+                pop: runtime.config.node.pop.clone(),
+            },
+            pulses: parts.pulses.clone(),
             push,
-            media: Arc::default(),
-            relay: parts.media.as_ref().map(|media| Arc::clone(&media.relay)),
-            auth_tokens,
-            recordings,
-            recorder,
-            applications: Arc::new(applications),
             to_registrations,
             to_isolated,
             isolated_exit: isolated::Exit::default(),
-            fill,
             progress,
             trunks: channels.view.clone(),
             to_trunks: channels.sender.clone(),
         };
-        switch.install(&active);
         let trunk_calls = switch.start_shards(runtime, parts, &active, inputs, isolated_inputs)?;
         switch.start_trunk_monitor(runtime, parts, &active, channels, trunk_calls)?;
-        switch.start_registrations(runtime, responses)?;
+        switch.start_registrations(runtime, &parts.locator, responses)?;
         switch.start_reconciler(runtime, parts, publish_progress);
-        let locator = parts.locator.clone();
-        let looked_up = Arc::clone(&switch.names_looked_up);
-        tasks.spawn(names::follow(locator, parts.config.clone(), looked_up, halt.clone()));
+        runtime.spawn(suspended_calls::run(*node, state.clone(), switch.shards.clone()));
         Ok(switch)
     }
 
@@ -230,54 +184,6 @@ impl Switch {
         };
         let dispatching = dispatcher::run(dispatcher, sources, runtime.halt.clone());
         runtime.tasks.spawn(holdline_metrics::DISPATCHER_CPU.measure(dispatching));
-    }
-
-    /// Applies a configuration version to the components that do not watch it. See
-    /// [`ActiveConfig::install`].
-    pub fn install(&self, active: &Arc<ActiveConfig>) {
-        self.protection.install(active);
-        active.install(&self.egress.ports);
-    }
-
-    /// Like [`Self::install`], if only rows have changed.
-    pub fn install_rows(&self, active: &Arc<ActiveConfig>) {
-        self.protection.install_rows(active);
-        active.install_rows(&self.egress.ports);
-    }
-
-    pub const fn ports(&self) -> &Ports {
-        &self.egress.ports
-    }
-
-    pub const fn table(&self) -> &SharedTable {
-        &self.egress.table
-    }
-
-    /// Returns the time of the oldest change to a call that is not committed yet, if that takes unusually
-    /// long. It may be a BYE, of which no other node knows.
-    #[must_use]
-    pub fn uncommitted_since(&self, now: Millis) -> Option<Millis> {
-        let oldest = self.oldest_proposals.iter().map(|at| at.load(Ordering::Relaxed)).min()?;
-        let oldest = Millis(oldest);
-        (now.since(oldest) > crate::gaps::SILENCE_MS).then_some(oldest)
-    }
-
-    /// Returns the number of calls that this node owns.
-    pub fn active_calls(&self) -> usize {
-        self.calls.iter().map(|calls| calls.load(Ordering::Relaxed)).sum()
-    }
-
-    /// Waits until peers have closed their connections and every request from one has a response.
-    pub async fn connections_drained(&self) {
-        let Egress { ports, unanswered, .. } = &self.egress;
-        while !ports.streams().is_none_or(Streams::is_drained) || !unanswered.is_empty() {
-            tokio::time::sleep(unanswered::POLL_INTERVAL).await;
-        }
-    }
-
-    /// Stops this node's recordings, and waits briefly until their audio is stored.
-    pub async fn flush_recordings(&self) {
-        self.recorder.flush().await;
     }
 
     fn start_shards(
@@ -317,7 +223,7 @@ impl Switch {
                 .with_shared_capacity(Arc::clone(&capacity))
                 .with_quotas(Arc::clone(&self.protection.quotas));
             engine.set_stir(active.stir.clone());
-            if let Some(media) = &parts.media {
+            if let Some(media) = &parts.relay {
                 engine.set_media(MediaRelay {
                     keys: Arc::clone(&media.keys),
                     ports: media.ports.clone(),
@@ -340,10 +246,10 @@ impl Switch {
                 trunk_calls: watch::Sender::default(),
                 to_trunks: self.to_trunks.clone(),
                 push: Arc::clone(&self.push),
-                applications: Arc::clone(&self.applications),
+                applications: Arc::clone(&parts.applications),
                 rejected: Arc::clone(&self.rejected),
-                media: Arc::clone(&self.media),
-                tap: TraceTap::new(&self.traces, raft.state(), Arc::clone(&self.config.borrow())),
+                media: Arc::clone(&parts.media),
+                tap: TraceTap::new(&parts.traces, raft.state(), Arc::clone(&self.config.borrow())),
                 lookups: PendingLookups::new(
                     parts.locator.clone(),
                     self.config.clone(),
@@ -373,12 +279,6 @@ impl Switch {
             committing.await;
             done.cancel();
         });
-    }
-
-    /// Gives up the emergency calls that were connected without a quorum, and waits until their CDRs are on disk.
-    pub async fn end_isolated_calls(&self) {
-        self.isolated_exit.requested.cancel();
-        self.isolated_exit.done.cancelled().await;
     }
 
     fn start_trunk_monitor(
@@ -418,11 +318,12 @@ impl Switch {
     fn start_registrations(
         &self,
         runtime: &NodeRuntime,
+        locator: &Locator,
         responses: mpsc::Receiver<ToRegistrations>,
     ) -> Result<(), getrandom::Error> {
         let parts = || (self.replica.clone(), self.egress.clone(), self.config.clone());
         let (replica, egress, config) = parts();
-        let names = KnownNames(self.locator.clone());
+        let names = KnownNames(locator.clone());
         runtime.spawn(Registrant { replica, egress, names, config }.run(responses, seed()?));
         let (replica, egress, config) = parts();
         let push = Arc::clone(&self.push);
@@ -456,26 +357,6 @@ impl Switch {
             &runtime.tasks,
             runtime.halt.clone(),
         );
-        let (in_use, media_addresses) = watch::channel(BTreeSet::new());
-        if let Some(relay) = &parts.media {
-            let health = Arc::clone(&self.media);
-            let names = KnownNames(parts.locator.clone());
-            let trunks = TrunkAddresses { config: self.config.clone(), names };
-            let cluster = holdline_supervisor::ClusterHandles {
-                replica: parts.replica.clone(),
-                forwarder: parts.forwarder.clone(),
-                recorder: Arc::clone(&self.recorder),
-            };
-            holdline_supervisor::start(
-                runtime,
-                &cluster,
-                &parts.announcement,
-                relay,
-                trunks,
-                health,
-                in_use,
-            );
-        }
         let reconciler = SlotReconciler {
             me,
             announcement: parts.announcement.clone(),
@@ -486,9 +367,9 @@ impl Switch {
             shards: self.shards.clone(),
             virtual_ips,
             exclusive,
-            media_addresses,
-            recordings: self.recordings.clone(),
-            media: Arc::clone(&self.media),
+            media_addresses: parts.media_addresses.clone(),
+            recordings: parts.recordings.clone(),
+            media: Arc::clone(&parts.media),
             cluster: parts.gossip.view(),
             overlap: runtime.config.sip.virtual_ip.overlap(),
             ports: parts.ports.clone(),
@@ -501,84 +382,12 @@ impl Switch {
     }
 }
 
-fn start_protection(
-    runtime: &NodeRuntime,
-    parts: &SwitchParts,
-    active: &ActiveConfig,
-) -> Result<Arc<Protection>, getrandom::Error> {
-    let NodeRuntime { config, clock, tasks, halt, .. } = runtime;
-    let (protection, ban_events) = Protection::new(
-        config.node.id,
-        clock.clone(),
-        active.shared.protection.clone(),
-        config.sip.shards.get(),
-        parts.nonce_key.clone(),
-        getrandom::u64()?,
-    );
-    protection.follow_limits(&parts.replica.state.clone());
-    let renewer = LeaseRenewer {
-        me: config.node.id,
-        incarnation: parts.announcement.incarnation,
-        protection: Arc::clone(&protection),
-        raft: parts.replica.raft.clone(),
-    };
-    let broadcast = parts.gossip.broadcast();
-    let state = parts.replica.state.clone();
-    // A failed read is repeated at the next tick.
-    let committed = move || state.keyed(&[]).ok().flatten().unwrap_or_default();
-    tasks.spawn(ban_sync::run(
-        Arc::clone(&protection),
-        ban_events,
-        broadcast,
-        committed,
-        halt.clone(),
-    ));
-    let ports = parts.ports.clone();
-    let raft = parts.replica.raft.clone();
-    tasks.spawn(overload::run(Arc::clone(&protection), ports, raft, halt.clone()));
-    tasks.spawn(token_leases::run(renewer, halt.clone()));
-    Ok(protection)
-}
-
-fn start_recordings(runtime: &NodeRuntime, parts: &SwitchParts) -> (Recordings, Arc<Recorder>) {
-    let active = parts.config.clone();
-    let (view, state) = (parts.gossip.view(), parts.replica.state.clone());
-    let live = move || {
-        if state.format() < holdline_model::Format::V2 {
-            return Vec::new();
-        }
-        let view = view.borrow();
-        let may_store = |node| {
-            state.node(node).is_some_and(|record| {
-                record.removed.is_none() && record.role != holdline_model::NodeRole::Witness
-            })
-        };
-        let members = view.live.iter().filter(|(node, _)| may_store(**node));
-        let live = members.map(|(node, member)| holdline_recording::LiveNode {
-            node: *node,
-            has_space: !member.status.load.full && !member.status.load.store_failing,
-            pop: member.status.pop.clone(),
-        });
-        live.collect()
-    };
-    let recordings = Recordings::new(RecordingsParts {
-        live: Box::new(live),
-        config: Arc::clone(&runtime.config),
-        shared: Box::new(move || Arc::clone(&active.borrow().shared)),
-        directory: Arc::clone(&parts.recordings),
-        forwarder: parts.forwarder.clone(),
-        tasks: runtime.tasks.clone(),
-    });
-    let config = parts.media.as_ref().map(|_| parts.config.clone());
-    (recordings.clone(), Recorder::start(runtime, parts.replica.clone(), recordings, config))
-}
-
 fn start_egress(runtime: &NodeRuntime, parts: &SwitchParts) -> Egress {
     let egress = Egress {
         me: runtime.config.node.id,
         ports: parts.ports.clone(),
         forwarder: parts.forwarder.clone(),
-        table: SharedTable::default(),
+        table: parts.table.clone(),
         flows: FlowLookup { state: parts.replica.state.clone(), clock: runtime.clock.clone() },
         config: parts.config.clone(),
         names: KnownNames(parts.locator.clone()),

@@ -9,9 +9,10 @@ use std::time::Duration;
 use holdline_call::Input;
 use holdline_model::{CallId, NodeId};
 use holdline_storage::StateReader;
-use holdline_switch::shard::ToShard;
-use holdline_switch::shard_of;
 use tokio::sync::mpsc;
+
+use crate::shard::ToShard;
+use crate::shard_of::shard_of;
 
 pub(crate) async fn run(me: NodeId, state: StateReader, shards: Vec<mpsc::Sender<ToShard>>) {
     let mut requested = BTreeSet::new();

@@ -41,7 +41,7 @@ async fn invalid_bans_are_explained() {
         let problem = run(&cluster, &format!("POST {path}")).await.problem();
         assert!(problem.status == 400 && problem.detail.contains(part), "{path}: {problem:?}");
     }
-    let bans = cluster.control.switch.protection.bans.load();
+    let bans = cluster.control.services.protection.bans.load();
     assert_eq!(
         bans.active(cluster.control.replica.clock.now()).count(),
         1,

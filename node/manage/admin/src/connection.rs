@@ -72,7 +72,7 @@ impl Revocations {
     pub(crate) fn new(control: &Control) -> Self {
         Self {
             access: control.access.clone(),
-            auth_tokens: control.switch.auth_tokens.clone(),
+            auth_tokens: control.services.auth_tokens.clone(),
             clock: control.replica.clock.clone(),
         }
     }

@@ -57,7 +57,7 @@ impl Meter {
         Self {
             audience,
             pop: control.node_file.node.pop.clone(),
-            protection: Arc::clone(&control.switch.protection),
+            protection: Arc::clone(&control.services.protection),
             raft: control.replica.raft.clone(),
             clock: control.replica.clock.clone(),
         }

@@ -23,7 +23,7 @@ use super::{
 /// first.
 pub fn router(options: AdminOptions) -> Router {
     let control = &*options.control;
-    let config = &control.switch.config;
+    let config = &control.services.config;
     let pools = Pools::new(options.limits);
     let meter = Arc::new(Meter::new(control, options.audience));
     let gate = Arc::new(Gate::new(&options, Arc::clone(&meter), &pools));

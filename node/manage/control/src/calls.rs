@@ -6,17 +6,16 @@
 //!
 //! Invariant: a rejection is reported only if no copy of the request has placed a call.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use holdline_cluster::forward::Forwarder;
 use holdline_model::program::{CallError, NewCall, Order, RequestKey};
 use holdline_model::{CallId, mutant};
+use holdline_runtime::switch_handle::{CallRequest, SwitchHandle};
 use holdline_runtime::table::SharedTable;
 use holdline_runtime::{Replica, ReplicaError};
-use holdline_switch::call_requests::CallRequest;
-use holdline_switch::shard::ToShard;
-use holdline_switch::shard_of;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 
 use crate::access::AccessStore;
@@ -32,7 +31,7 @@ pub struct Calls {
     pub(crate) access: AccessStore,
     pub(crate) forwarder: Forwarder,
     pub(crate) table: SharedTable,
-    pub(crate) shards: Vec<mpsc::Sender<ToShard>>,
+    pub(crate) switch: Arc<dyn SwitchHandle>,
 }
 
 impl Calls {
@@ -78,9 +77,7 @@ impl Calls {
         let slot = request.slot();
         let (reply, outcome) = oneshot::channel();
         if self.replica.state.slot(slot).is_some_and(|record| record.owner == self.replica.node) {
-            let shard = &self.shards[shard_of(slot, self.shards.len())];
-            // A full queue drops the reply.
-            _ = shard.try_send(ToShard::Request(request, reply));
+            self.switch.request(request, reply);
         } else {
             drop(reply);
         }

@@ -9,8 +9,8 @@ use holdline_cluster::gossip::NodeTexts;
 use holdline_config::Config;
 use holdline_delivery::{Cursors, Queues};
 use holdline_runtime::Replica;
+use holdline_runtime::switch_handle::SwitchHandle;
 use holdline_storage::DataDir;
-use holdline_switch::Switch;
 use tokio::sync::{Mutex, watch};
 
 use crate::access::AccessStore;
@@ -27,6 +27,7 @@ use crate::key_rotation::KeyRotation;
 use crate::membership::Membership;
 use crate::monitor::{ClusterMonitor, Listeners, LoadHistory, NodeMonitor};
 use crate::peers::Peers;
+use crate::services::Services;
 use crate::tenants::Tenants;
 use crate::trunks::Trunks;
 
@@ -36,7 +37,8 @@ use crate::trunks::Trunks;
 pub struct Control {
     pub replica: Replica,
     pub node_file: Arc<Config>,
-    pub switch: Switch,
+    pub services: Services,
+    pub switch: Arc<dyn SwitchHandle>,
     pub data_dir: Arc<DataDir>,
     /// What the other nodes broadcast by gossip.
     pub gossiped: watch::Receiver<Arc<NodeTexts>>,

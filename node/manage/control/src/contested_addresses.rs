@@ -14,10 +14,10 @@ use holdline_model::{Command, Format};
 use holdline_routing::{Names as _, Trunk};
 use holdline_runtime::Replica;
 use holdline_runtime::names::KnownNames;
-use holdline_switch::Switch;
 use parking_lot::Mutex;
 
 use crate::health::AlarmKind::AddressContested;
+use crate::services::Services;
 
 const ROUND: Duration = Duration::from_secs(1);
 
@@ -25,8 +25,8 @@ const ROUND: Duration = Duration::from_secs(1);
 const PAGE: usize = 1_000;
 
 /// Runs on every node. `findings` has the alerts while the node leads.
-pub(crate) async fn run(replica: Replica, switch: Switch, findings: Arc<Mutex<Vec<Finding>>>) {
-    let names = KnownNames(switch.locator.clone());
+pub(crate) async fn run(replica: Replica, services: Services, findings: Arc<Mutex<Vec<Finding>>>) {
+    let names = KnownNames(services.locator.clone());
     let mut after: Option<IpAddr> = None;
     let mut contested: Vec<IpAddr> = Vec::new();
     loop {
@@ -34,15 +34,15 @@ pub(crate) async fn run(replica: Replica, switch: Switch, findings: Arc<Mutex<Ve
             tokio::time::sleep(ROUND).await;
             continue;
         };
-        switch.locator.set_holders(&stored.0);
+        services.locator.set_holders(&stored.0);
         let leads = replica.raft.leadership().borrow().is_me;
-        if leads && switch.names_looked_up.load(Ordering::Relaxed) {
-            let page = switch.locator.addresses_after(after, PAGE);
+        if leads && services.names_looked_up.load(Ordering::Relaxed) {
+            let page = services.locator.addresses_after(after, PAGE);
             after = page.last().copied().filter(|_| page.len() == PAGE);
             contested.extend(page.into_iter().chain(stored.0.keys().copied()));
             contested.sort_unstable();
             contested.dedup();
-            let holders = review(&switch, &names, &stored, &mut contested, &findings);
+            let holders = review(&services, &names, &stored, &mut contested, &findings);
             if holders != stored && replica.state.format() >= Format::V2 {
                 // The next round proposes it again.
                 let _or_failed =
@@ -57,13 +57,13 @@ pub(crate) async fn run(replica: Replica, switch: Switch, findings: Arc<Mutex<Ve
 
 /// Reduces `addresses` to the contested ones, replaces the findings, and returns what is to be stored.
 fn review(
-    switch: &Switch,
+    services: &Services,
     names: &KnownNames,
     stored: &AddressHolders,
     addresses: &mut Vec<IpAddr>,
     findings: &Mutex<Vec<Finding>>,
 ) -> AddressHolders {
-    let routing = Arc::clone(&switch.config.borrow().routing);
+    let routing = Arc::clone(&services.config.borrow().routing);
     let mut holders = AddressHolders::default();
     let mut found = Vec::new();
     addresses.retain(|address| {
@@ -71,12 +71,12 @@ fn review(
         let Some((losers, holder)) = contest.filter(|_| holders.0.len() < AddressHolders::MAX)
         else {
             // A name server that fails must not cost a host its address.
-            let held = stored.0.get(address).filter(|host| switch.locator.is_failing(host));
+            let held = stored.0.get(address).filter(|host| services.locator.is_failing(host));
             holders.0.extend(held.map(|host| (*address, host.clone())));
             return false;
         };
         let by_name = holder.host_name().filter(|host| names.hosts_at(*address).contains(host));
-        let kept = stored.0.get(address).filter(|host| switch.locator.is_failing(host));
+        let kept = stored.0.get(address).filter(|host| services.locator.is_failing(host));
         let host = kept.cloned().or_else(|| by_name.map(|host| host.host.to_string()));
         holders.0.extend(host.map(|host| (*address, host)));
         found.extend(losers.iter().flat_map(|loser| alerts(*address, loser, holder)));

@@ -13,20 +13,26 @@ use holdline_cluster::ownership::SlotTable;
 use holdline_model::{CallRecord, Command, LegRecord, NodeId, Relocation, SetDraining};
 use holdline_raft::RaftHandle;
 use holdline_runtime::NodeRuntime;
+use holdline_runtime::switch_handle::SwitchHandle;
+use holdline_runtime::table::SharedTable;
 use holdline_storage::{StateError, StateReader};
-use holdline_switch::Switch;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{info, warn};
 
 /// Drains the slots, the addresses and then the connections. The drain is skipped in a single-node
 /// cluster, and times out without a quorum.
-pub async fn drain(runtime: &NodeRuntime, raft: &RaftHandle, switch: &Switch) {
+pub async fn drain(
+    runtime: &NodeRuntime,
+    raft: &RaftHandle,
+    table: &SharedTable,
+    switch: &dyn SwitchHandle,
+) {
     if raft.leadership().borrow().members.len() < 2 {
         return;
     }
     let mut calls = CallsAtAddress::default();
     let has_drained = tokio::select! {
-        () = drain_slots(runtime, raft, switch) => true,
+        () = drain_slots(runtime, raft, table, switch) => true,
         () = wait_for_streams(runtime, raft) => false,
     };
     if !has_drained {
@@ -43,16 +49,19 @@ pub async fn drain(runtime: &NodeRuntime, raft: &RaftHandle, switch: &Switch) {
     }
     // Keep forwarding until the network has followed the virtual IPs.
     sleep(runtime.config.sip.virtual_ip.overlap()).await;
-    // No other node can redeliver requests that arrived on this node's connections.
-    let _late = timeout(RESPONSE_TIMEOUT, switch.connections_drained()).await;
-    let _late = timeout(RESPONSE_TIMEOUT, switch.end_isolated_calls()).await;
+    switch.wind_down(RESPONSE_TIMEOUT).await;
 }
 
-async fn drain_slots(runtime: &NodeRuntime, raft: &RaftHandle, switch: &Switch) {
+async fn drain_slots(
+    runtime: &NodeRuntime,
+    raft: &RaftHandle,
+    table: &SharedTable,
+    switch: &dyn SwitchHandle,
+) {
     let node = runtime.config.node.id;
     let at = runtime.clock.utc();
-    let mut progress = switch.progress.clone();
-    if progress.borrow().slots == 0 && switch.table().load().addresses_of(node).is_empty() {
+    let mut progress = switch.progress();
+    if progress.borrow().slots == 0 && table.load().addresses_of(node).is_empty() {
         return;
     }
     info!(event = "node.draining", "draining slots before shutdown");

@@ -9,12 +9,13 @@ use holdline_protect::disk::DiskFill;
 use holdline_raft::{Detours, Leadership, RaftHandle};
 use holdline_runtime::clock::Clock;
 use holdline_runtime::pulse::Pulse;
+use holdline_runtime::switch_handle::SwitchHandle;
 use holdline_storage::StateReader;
-use holdline_switch::Switch;
 use holdline_trust::Revocations;
 use tokio::sync::watch;
 
 use crate::monitor::LoadHistory;
+use crate::services::Services;
 
 /// Beats for as long as Raft's main loop responds.
 pub(crate) async fn raft_pulse(raft: RaftHandle, pulse: Pulse) {
@@ -53,25 +54,28 @@ pub(crate) async fn forwarding_peers(
 pub(crate) async fn load(
     gossip: Arc<Gossip>,
     raft: RaftHandle,
-    switch: Switch,
+    services: Services,
+    switch: Arc<dyn SwitchHandle>,
     history: Arc<LoadHistory>,
     clock: Clock,
 ) {
     loop {
-        let calls = switch.active_calls() as u64;
+        let status = switch.status();
+        let media = services.media.current(clock.monotonic());
+        let calls = status.active_calls as u64;
         holdline_metrics::calls_active().set(calls as f64);
         gossip.set_load(NodeLoad {
             calls,
             cpu_percent: history.own_cpu_percent(),
             safe: raft.lease().is_safe(),
-            full: switch.fill.as_ref().is_some_and(|fill| *fill.borrow() >= DiskFill::Protect),
-            settled: raft.state().is_settled() && !switch.stats.is_behind(),
-            media_overloaded: switch.media.is_overloaded(),
-            audio_overloaded: switch.media.audio.is_overloaded(),
-            audio_tenants: switch.media.audio.tenants_over_share(),
-            store_failing: switch.recordings.failure().is_some(),
-            unacquired: switch.unacquired(),
-            uncommitted_since: switch.uncommitted_since(clock.now()),
+            full: services.fill.as_ref().is_some_and(|fill| *fill.borrow() >= DiskFill::Protect),
+            settled: raft.state().is_settled() && !services.stats.is_behind(),
+            media_overloaded: media.is_overloaded,
+            audio_overloaded: media.is_audio_overloaded,
+            audio_tenants: media.tenants_over_share,
+            store_failing: services.recordings.failure().is_some(),
+            unacquired: status.unacquired,
+            uncommitted_since: status.uncommitted_since,
         });
         tokio::time::sleep(LOAD_INTERVAL).await;
     }

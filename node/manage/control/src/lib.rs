@@ -41,7 +41,6 @@
 //! | [`reencrypt`], [`scrub`] | background passes over the store |
 //! | [`staging`] | commits large changes in throttled chunks |
 //! | `status` | the types that describe a node and the cluster |
-//! | `suspended_calls` | hangs up the calls of suspended customers |
 //! | `takeover_events` | reports the calls that this node has taken over |
 
 mod access;
@@ -77,10 +76,10 @@ mod recording_copies;
 pub mod reencrypt;
 mod round_trips;
 pub mod scrub;
+mod services;
 pub mod staging;
 mod start;
 mod status;
-mod suspended_calls;
 mod takeover_events;
 mod tenants;
 mod trunks;
@@ -104,6 +103,7 @@ pub use monitor::{ClusterMonitor, Listeners, LoadHistory, NodeMonitor};
 pub use peers::Peers;
 pub use plan::{ConfigChange, ConfigOutcome};
 pub use queries::{Checkup, DiagnosticsError, TestCallOrder};
+pub use services::Services;
 pub use start::{ControlParts, start};
 pub use status::{
     ClusterStatus, ListenerStatus, LocalStatus, MemberStatus, NodeCertificate, TrunkStatus,

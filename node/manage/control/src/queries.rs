@@ -11,7 +11,7 @@ use holdline_delivery::DeliveryState;
 use holdline_model::privacy::PersonalNumber;
 use holdline_model::program::CallError;
 use holdline_model::{CallId, CdrId, Name, NodeId};
-use holdline_switch::call_requests::CallRequest;
+use holdline_runtime::switch_handle::CallRequest;
 use holdline_trace::{NodeTraces, TraceRequest};
 use holdline_trust::KeyringStatus;
 use serde::{Deserialize, Serialize};

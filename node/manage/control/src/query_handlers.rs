@@ -22,7 +22,7 @@ pub(crate) fn serve(
     control: &Arc<Control>,
     outbox: Outbox,
 ) {
-    let Control { calls, configuration, trunks, health, diagnostics, switch, .. } = &**control;
+    let Control { calls, configuration, trunks, health, diagnostics, services, .. } = &**control;
     let outbox = Arc::new(outbox);
     forwarder
         .serve(calls, |calls, _, ServeCall(request)| async move { Ok(calls.serve(request).await) });
@@ -60,7 +60,7 @@ pub(crate) fn serve(
     forwarder.serve(&outbox, |outbox, _, GetSinkStates()| async move {
         Ok(outbox.states(FeedKind::Sink))
     });
-    forwarder.serve(&switch.protection, |protection, _, GetQuotaUsage(tenant)| async move {
+    forwarder.serve(&services.protection, |protection, _, GetQuotaUsage(tenant)| async move {
         let usage = protection.quotas.of(&tenant).usage(protection.clock.now());
         Ok(Some(QuotaView {
             max_commits_per_second: usage.rate.get(),
@@ -72,12 +72,12 @@ pub(crate) fn serve(
     forwarder.serve(control, |control, from, SyncKeys(keys)| async move {
         control.keys.accept(from, &keys).await
     });
-    forwarder.serve(&switch.traces, |traces, _, ReadTraces(request)| async move {
+    forwarder.serve(&services.traces, |traces, _, ReadTraces(request)| async move {
         traces.read(request).await.map_err(|error| error.to_string())
     });
     forwarder.serve(control, |control, _, EraseTraces(number)| async move {
-        control.switch.protection.tops.erase(&number);
-        control.switch.traces.erase(number).await.map_err(|error| error.to_string())
+        control.services.protection.tops.erase(&number);
+        control.services.traces.erase(number).await.map_err(|error| error.to_string())
     });
     forwarder.serve(diagnostics, |diagnostics, _, RunCheckup()| async move {
         Ok(diagnostics.host_checks.run().await)

@@ -7,9 +7,9 @@ use holdline_cluster::gossip::Gossip;
 use holdline_cluster::ownership::PlanOptions;
 use holdline_delivery::{Cursors, Outbox, Queues};
 use holdline_runtime::active_config::ActiveConfig;
+use holdline_runtime::switch_handle::SwitchHandle;
 use holdline_runtime::{NodeRuntime, Replica};
 use holdline_storage::{DataDir, StateError};
-use holdline_switch::Switch;
 use holdline_transport::Tls;
 use holdline_trust::{ClusterKeyring, Revocations};
 use metrics_exporter_prometheus::PrometheusHandle;
@@ -36,6 +36,7 @@ use crate::monitor::{
 };
 use crate::peers::Peers;
 use crate::raft_timing::RaftTiming;
+use crate::services::Services;
 use crate::tenants::Tenants;
 use crate::trunks::Trunks;
 use crate::{followers, initial_config, query_handlers, round_trips};
@@ -44,7 +45,8 @@ use crate::{followers, initial_config, query_handlers, round_trips};
 #[derive(Debug)]
 pub struct ControlParts {
     pub replica: Replica,
-    pub switch: Switch,
+    pub services: Services,
+    pub switch: Arc<dyn SwitchHandle>,
     pub outbox: Outbox,
     pub forwarder: Forwarder,
     pub gossip: Arc<Gossip>,
@@ -70,37 +72,43 @@ pub fn start(
     loader: ConfigLoader,
     active: watch::Sender<Arc<ActiveConfig>>,
 ) -> Result<Arc<Control>, StateError> {
-    let ControlParts { replica, switch, gossip, .. } = parts;
+    let ControlParts { replica, services, switch, gossip, .. } = parts;
     let raft = &replica.raft;
     let NodeRuntime { clock, tasks, .. } = runtime;
-    runtime.spawn(active_config::run(tasks.clone(), raft.clone(), switch.clone(), loader, active));
+    runtime.spawn(active_config::run(
+        tasks.clone(),
+        raft.clone(),
+        Arc::clone(&services.protection),
+        services.ports.clone(),
+        loader,
+        active,
+    ));
     runtime.spawn(followers::revocations(parts.revocations.clone(), raft.state(), clock.clone()));
-    runtime.spawn(followers::raft_pulse(raft.clone(), switch.pulses.add("Raft")));
+    runtime.spawn(followers::raft_pulse(raft.clone(), services.pulses.add("Raft")));
     let forwarder = parts.forwarder.clone();
     runtime.spawn(followers::forwarding_peers(forwarder, raft.leadership(), raft.detours()));
     let data_dir = Arc::clone(&parts.data_dir);
-    let protection = Arc::clone(&switch.protection);
+    let protection = Arc::clone(&services.protection);
     runtime.spawn(formats::follow(runtime.clone(), raft.state(), data_dir, protection));
     let timing = parts.timing.clone();
     runtime.spawn(round_trips::run(runtime.clone(), raft.clone(), gossip.broadcast(), timing));
     runtime.spawn(clock.clone().persist(runtime.config.node.data_dir.clone(), tasks.clone()));
     let me = runtime.config.node.id;
-    runtime.spawn(crate::suspended_calls::run(me, raft.state(), switch.shards.clone()));
     runtime.spawn(crate::takeover_events::run(me, raft.clone(), clock.clone(), tasks.clone()));
     runtime.spawn(leader::replica_checks::run(replica.clone(), parts.forwarder.clone()));
     let rejected_moves = start_leader_tasks(runtime, parts);
     let control = Arc::new(components(runtime, parts, rejected_moves)?);
     runtime.spawn(leader::recordings::run(leader::recordings::RecordingMaintenance {
         replica: replica.clone(),
-        active: switch.config.clone(),
-        recordings: switch.recordings.clone(),
+        active: services.config.clone(),
+        recordings: services.recordings.clone(),
         undeleted: Arc::clone(&control.health.undeleted),
     }));
     let findings = Arc::clone(&control.health.recording_copies);
     runtime.spawn(control.membership.recordings.clone().run(findings));
     let findings = Arc::clone(&control.health.contested);
-    runtime.spawn(crate::contested_addresses::run(replica.clone(), switch.clone(), findings));
-    runtime.spawn(crate::bans::run(replica.clone(), Arc::clone(&switch.protection)));
+    runtime.spawn(crate::contested_addresses::run(replica.clone(), services.clone(), findings));
+    runtime.spawn(crate::bans::run(replica.clone(), Arc::clone(&services.protection)));
     runtime.spawn(cdrs::run(CdrMaintenance {
         raft: raft.clone(),
         state: replica.state.clone(),
@@ -113,7 +121,8 @@ pub fn start(
     runtime.spawn(followers::load(
         Arc::clone(gossip),
         raft.clone(),
-        switch.clone(),
+        services.clone(),
+        Arc::clone(switch),
         load,
         clock.clone(),
     ));
@@ -133,12 +142,12 @@ fn start_leader_tasks(
     let leader_loop = LeaderLoop {
         me: config.node.id,
         config: Arc::clone(config),
-        active: parts.switch.config.clone(),
+        active: parts.services.config.clone(),
         plan: PlanOptions { failback_delay: config.cluster.failback_delay },
         raft: parts.replica.raft.clone(),
         state: parts.replica.state.clone(),
         view: parts.gossip.view(),
-        progress: parts.switch.progress.clone(),
+        progress: parts.switch.progress(),
         clock: clock.clone(),
         tasks: tasks.clone(),
     };
@@ -151,7 +160,7 @@ fn components(
     parts: &ControlParts,
     rejected_moves: watch::Receiver<Option<String>>,
 ) -> Result<Control, StateError> {
-    let ControlParts { replica, switch, forwarder, .. } = parts;
+    let ControlParts { replica, services, switch, forwarder, .. } = parts;
     let changes = MemberChanges::default();
     let cluster = Arc::new(cluster_monitor(runtime, parts, rejected_moves, changes.clone()));
     let peers = Peers {
@@ -161,7 +170,7 @@ fn components(
     };
     let listeners = Arc::new(listeners(parts));
     let trunks = Arc::new(trunks(parts, peers.clone()));
-    let decks = Decks { replica: replica.clone(), config: switch.config.clone() };
+    let decks = Decks { replica: replica.clone(), config: services.config.clone() };
     let tenants = Arc::new(tenants(runtime, parts, peers.clone()));
     let access = AccessStore { replica: replica.clone() };
     let audit = AuditTrail::start(runtime, &replica.raft)?;
@@ -169,7 +178,8 @@ fn components(
     Ok(Control {
         replica: replica.clone(),
         node_file: Arc::clone(&runtime.config),
-        switch: switch.clone(),
+        services: services.clone(),
+        switch: Arc::clone(switch),
         data_dir: Arc::clone(&parts.data_dir),
         gossiped: parts.gossip.broadcast().remote(),
         stopping: parts.stopping.clone(),
@@ -184,15 +194,15 @@ fn components(
             changes,
             recordings: crate::recording_copies::RecordingCopies {
                 replica: replica.clone(),
-                recordings: switch.recordings.clone(),
+                recordings: services.recordings.clone(),
             },
         },
         calls: Arc::new(Calls {
             replica: replica.clone(),
             access: access.clone(),
             forwarder: forwarder.clone(),
-            table: switch.table().clone(),
-            shards: switch.shards.clone(),
+            table: services.table.clone(),
+            switch: Arc::clone(switch),
         }),
         diagnostics: Arc::new(diagnostics(runtime, parts, &listeners, &trunks)),
         join_tokens: Arc::new(JoinTokens {
@@ -243,19 +253,19 @@ fn node_monitor(
     parts: &ControlParts,
     listeners: Arc<Listeners>,
 ) -> NodeMonitor {
-    let switch = &parts.switch;
+    let services = &parts.services;
     NodeMonitor {
         replica: parts.replica.clone(),
-        config: switch.config.clone(),
+        config: services.config.clone(),
         view: parts.gossip.view(),
-        progress: switch.progress.clone(),
+        progress: parts.switch.progress(),
         listeners,
-        names_looked_up: Arc::clone(&switch.names_looked_up),
+        names_looked_up: Arc::clone(&services.names_looked_up),
         data_dir: Arc::clone(&parts.data_dir),
         min_free_bytes: runtime.config.storage.min_free_bytes,
-        fill: switch.fill.clone(),
+        fill: services.fill.clone(),
         stopping: parts.stopping.clone(),
-        pulses: switch.pulses.clone(),
+        pulses: services.pulses.clone(),
         readiness: Readiness::default(),
         apply: Default::default(),
         failback: FailbackWatch::new(runtime.config.cluster.failback_delay),
@@ -264,19 +274,19 @@ fn node_monitor(
 
 fn listeners(parts: &ControlParts) -> Listeners {
     Listeners {
-        table: parts.switch.table().clone(),
-        ports: parts.switch.ports().clone(),
+        table: parts.services.table.clone(),
+        ports: parts.services.ports.clone(),
         sip_tls: parts.sip_tls.clone(),
-        config: parts.switch.config.clone(),
+        config: parts.services.config.clone(),
     }
 }
 
 fn trunks(parts: &ControlParts, peers: Peers) -> Trunks {
     Trunks {
         replica: parts.replica.clone(),
-        config: parts.switch.config.clone(),
-        view: parts.switch.trunks.clone(),
-        locator: parts.switch.locator.clone(),
+        config: parts.services.config.clone(),
+        view: parts.switch.trunks(),
+        locator: parts.services.locator.clone(),
         peers,
     }
 }
@@ -284,7 +294,7 @@ fn trunks(parts: &ControlParts, peers: Peers) -> Trunks {
 fn health_monitor(parts: &ControlParts, cluster: Arc<ClusterMonitor>) -> HealthMonitor {
     HealthMonitor {
         replica: parts.replica.clone(),
-        config: parts.switch.config.clone(),
+        config: parts.services.config.clone(),
         forwarder: parts.forwarder.clone(),
         cluster,
         outbox: parts.outbox.clone(),
@@ -301,9 +311,9 @@ fn tenants(runtime: &NodeRuntime, parts: &ControlParts, peers: Peers) -> Tenants
     Tenants {
         replica: parts.replica.clone(),
         node_file: Arc::clone(&runtime.config),
-        config: parts.switch.config.clone(),
+        config: parts.services.config.clone(),
         peers,
-        has_dns: parts.switch.locator.has_dns(),
+        has_dns: parts.services.locator.has_dns(),
         committing: tokio::sync::Mutex::default(),
         pace: parking_lot::Mutex::default(),
     }
@@ -318,14 +328,14 @@ fn configuration(
     let validator = Validator {
         peers: tenants.peers.clone(),
         node_file: Arc::clone(&runtime.config),
-        config: parts.switch.config.clone(),
-        has_dns: parts.switch.locator.has_dns(),
+        config: parts.services.config.clone(),
+        has_dns: parts.services.locator.has_dns(),
         tasks: runtime.tasks.clone(),
     };
     Configuration {
         replica: parts.replica.clone(),
         node_file: Arc::clone(&runtime.config),
-        config: parts.switch.config.clone(),
+        config: parts.services.config.clone(),
         forwarder: parts.forwarder.clone(),
         validator,
         tenants,
@@ -339,12 +349,12 @@ fn diagnostics(
     listeners: &Arc<Listeners>,
     trunks: &Arc<Trunks>,
 ) -> Diagnostics {
-    let ControlParts { replica, switch, .. } = parts;
+    let ControlParts { replica, services, switch, .. } = parts;
     let host_checks = HostChecks {
         replica: replica.clone(),
         node_file: Arc::clone(&runtime.config),
-        config: switch.config.clone(),
-        table: switch.table().clone(),
+        config: services.config.clone(),
+        table: services.table.clone(),
         listeners: Arc::clone(listeners),
         trunks: Arc::clone(trunks),
         keyring: parts.keyring.clone(),
@@ -357,6 +367,6 @@ fn diagnostics(
         forwarder: parts.forwarder.clone(),
         metrics: parts.metrics.clone(),
         host_checks,
-        test_calls: TestCalls::new(replica.clone(), switch),
+        test_calls: TestCalls::new(replica.clone(), services, Arc::clone(switch)),
     }
 }

@@ -57,7 +57,7 @@ impl Trunks {
         let disabled = state.disabled_trunks();
         let config = Arc::clone(&self.config.borrow());
         let probed = config.probed_rows();
-        let stored = holdline_switch::registrations::stored(state).unwrap_or_default();
+        let stored = self.replica.trunk_registrations().unwrap_or_default();
         let registrations = |account: &TrunkAccount| {
             let ours = stored.iter().filter(|record| record.id.account == account.id);
             let view = |record| TrunkRegistrationView::new(account.aor(), record, clock.read());

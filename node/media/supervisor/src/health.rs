@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use holdline_model::Name;
 use holdline_relay::protocol::RelayStatus;
 use parking_lot::Mutex;
 use tracing::{info, warn};
@@ -44,9 +45,34 @@ impl Conditions {
     }
 }
 
+/// The state of the node's relay and audio workers. Failures are phrases that follow the node's name.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct MediaStatus {
+    /// Why calls lack audio.
+    pub failure: Option<&'static str>,
+    pub is_overloaded: bool,
+    /// Whether a call has recently found no free ports.
+    pub lacks_ports: bool,
+    pub audio_failure: Option<&'static str>,
+    pub is_audio_overloaded: bool,
+    /// The tenants whose calls may not begin to use audio.
+    pub tenants_over_share: Vec<Name>,
+}
+
 impl MediaHealth {
+    pub fn current(&self, now: Instant) -> MediaStatus {
+        MediaStatus {
+            failure: self.failure(now),
+            is_overloaded: self.is_overloaded(),
+            lacks_ports: self.is_exhausted(now),
+            audio_failure: self.audio.failure(now),
+            is_audio_overloaded: self.audio.is_overloaded(),
+            tenants_over_share: self.audio.tenants_over_share(),
+        }
+    }
+
     /// Returns why calls lack audio, as a phrase that follows the node's name.
-    pub fn failure(&self, now: Instant) -> Option<&'static str> {
+    fn failure(&self, now: Instant) -> Option<&'static str> {
         let conditions = self.conditions.lock();
         if conditions.is_crash_looping {
             return Some("has a media relay that keeps failing");
@@ -57,7 +83,7 @@ impl MediaHealth {
     }
 
     /// Returns whether a call has recently found no free ports.
-    pub fn is_exhausted(&self, now: Instant) -> bool {
+    fn is_exhausted(&self, now: Instant) -> bool {
         self.conditions.lock().exhausted_at.is_some_and(|at| now < at + EXHAUSTED_FOR)
     }
 

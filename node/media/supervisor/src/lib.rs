@@ -14,6 +14,7 @@ mod child;
 mod confinement;
 mod filter;
 mod health;
+mod live_nodes;
 mod overload;
 mod reports;
 mod reserved;
@@ -45,7 +46,8 @@ use tracing::warn;
 
 pub use audio::{AudioHealth, AudioLink, AudioTools, ClusterHandles, Recorder, SoundFile};
 pub use child::ChildRelay;
-pub use health::MediaHealth;
+pub use health::{MediaHealth, MediaStatus};
+pub use live_nodes::live_nodes;
 pub use runs::WorkerLink;
 
 use holdline_runtime::NodeRuntime;

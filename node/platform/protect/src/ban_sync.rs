@@ -36,7 +36,7 @@ pub enum BanEvent {
 }
 
 /// Runs until `stop` is cancelled. `committed` reads the replicated state.
-pub async fn run(
+pub(crate) async fn run(
     protection: Arc<Protection>,
     mut events: mpsc::Receiver<BanEvent>,
     broadcast: GossipBroadcast,

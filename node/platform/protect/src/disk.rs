@@ -40,15 +40,15 @@ pub enum DiskFill {
 
 /// Monitors the data disk.
 #[derive(Clone, Debug)]
-pub struct DiskGuard {
-    pub space: Space,
-    pub marks: Watermarks,
+pub(crate) struct DiskGuard {
+    pub(crate) space: Space,
+    pub(crate) marks: Watermarks,
 }
 
 impl DiskGuard {
     /// Checks the disk until `stop` is cancelled, and closes or opens the admission gate
     /// accordingly. Reports to `failed` if the store has vanished.
-    pub fn start(
+    pub(crate) fn start(
         self,
         protection: Arc<Protection>,
         failed: mpsc::Sender<String>,

@@ -28,18 +28,21 @@ mod fail2ban;
 mod heavy_tenants;
 #[cfg(test)]
 mod numbers;
-pub mod overload;
+mod overload;
 mod peek;
 pub mod pressure;
 mod screen;
 mod source_limiters;
+mod start;
 #[cfg(test)]
 mod tests;
-pub mod token_leases;
+mod token_leases;
 pub mod tops;
 
+pub use start::{ProtectionParts, guard_disk, start};
+
 use std::net::IpAddr;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -130,7 +133,23 @@ pub enum Triage {
     Reject(Duration),
 }
 
+/// What protection is doing at present.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ProtectionStatus {
+    /// The number of messages that the screen has dropped since the start.
+    pub dropped: u64,
+    /// Whether new calls are being limited.
+    pub is_overloaded: bool,
+}
+
 impl Protection {
+    pub fn status(&self) -> ProtectionStatus {
+        ProtectionStatus {
+            dropped: self.dropped.load(Ordering::Relaxed),
+            is_overloaded: self.overload().0 != OverloadState::Open,
+        }
+    }
+
     /// Applies a configuration version. Call this before publishing it, so that a new trunk is never treated as an
     /// unknown source.
     pub fn install(&self, active: &ActiveConfig) {

@@ -15,7 +15,7 @@ use super::Protection;
 use super::pressure::nanos;
 
 /// Runs until `stop` is cancelled.
-pub async fn run(
+pub(crate) async fn run(
     protection: Arc<Protection>,
     ports: Ports,
     raft: RaftHandle,

@@ -21,11 +21,11 @@ use super::allowances::{ClassTokens, MAX_CLASSES};
 
 /// The task that leases tokens.
 #[derive(Debug)]
-pub struct LeaseRenewer {
-    pub me: NodeId,
-    pub incarnation: Incarnation,
-    pub protection: Arc<Protection>,
-    pub raft: RaftHandle,
+pub(crate) struct LeaseRenewer {
+    pub(crate) me: NodeId,
+    pub(crate) incarnation: Incarnation,
+    pub(crate) protection: Arc<Protection>,
+    pub(crate) raft: RaftHandle,
 }
 
 /// The lease state of one class.
@@ -50,7 +50,7 @@ struct LeasedClasses {
 }
 
 /// Runs until `stop` is cancelled.
-pub async fn run(renewer: LeaseRenewer, stop: CancellationToken) {
+pub(crate) async fn run(renewer: LeaseRenewer, stop: CancellationToken) {
     let (to, mut decided) = mpsc::channel(MAX_IN_FLIGHT);
     let mut classes = LeasedClasses::default();
     let mut polled_ns = 0;

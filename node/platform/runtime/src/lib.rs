@@ -11,6 +11,7 @@
 //! | [`table`] | the slot table that routes every message | none |
 //! | [`auth_tokens`] | reads, creates and rotates the tenants' auth tokens | none |
 //! | [`applications`] | requests verbs from applications, with circuit breakers and fallbacks | none |
+//! | [`switch_handle`] | what management may ask of the switch | none |
 //! | [`pulse`] | detects a loop that has stopped running | none |
 //! | [`rejections`] | limits the log lines that peers can cause | none |
 
@@ -25,6 +26,7 @@ pub mod pulse;
 pub mod rate_cache;
 pub mod rejections;
 mod replica;
+pub mod switch_handle;
 pub mod table;
 
 pub use node::NodeRuntime;

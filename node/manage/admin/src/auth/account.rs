@@ -66,7 +66,7 @@ impl Accounts {
     pub(super) fn new(control: &Control) -> Self {
         Self {
             replica: control.replica.clone(),
-            auth_tokens: control.switch.auth_tokens.clone(),
+            auth_tokens: control.services.auth_tokens.clone(),
             tenants: Arc::clone(&control.tenants),
             known: Mutex::default(),
             rebuilding: tokio::sync::Mutex::default(),

@@ -83,7 +83,7 @@ impl BalanceApi<Context> for Balances {
 
 impl Balances {
     pub(super) fn new(control: &Control) -> Self {
-        Self { replica: control.replica.clone(), config: control.switch.config.clone() }
+        Self { replica: control.replica.clone(), config: control.services.config.clone() }
     }
 
     /// Returns `None` if the tenant has neither an account nor a `[[tenant]]`.

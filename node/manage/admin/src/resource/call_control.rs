@@ -113,10 +113,10 @@ impl CallControl {
             calls: Calls::new(control),
             owners: Arc::clone(&control.calls),
             tenants: KnownTenants::new(control),
-            config: control.switch.config.clone(),
-            traces: control.switch.traces.clone(),
+            config: control.services.config.clone(),
+            traces: control.services.traces.clone(),
             clock: control.replica.clock.clone(),
-            can_transcribe: control.switch.applications.can_transcribe(),
+            can_transcribe: control.services.applications.can_transcribe(),
         }
     }
 

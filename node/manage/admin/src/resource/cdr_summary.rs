@@ -76,9 +76,9 @@ impl CdrSummaryApi<Context> for CdrSummaries {
 impl CdrSummaries {
     pub(super) fn new(control: &Control) -> Self {
         Self {
-            config: control.switch.config.clone(),
+            config: control.services.config.clone(),
             replica: control.replica.clone(),
-            stats: Arc::clone(&control.switch.stats),
+            stats: Arc::clone(&control.services.stats),
         }
     }
 

@@ -193,7 +193,7 @@ impl Conferences {
         Self {
             replica: control.replica.clone(),
             call_control: CallControl::new(control),
-            config: control.switch.config.clone(),
+            config: control.services.config.clone(),
         }
     }
 

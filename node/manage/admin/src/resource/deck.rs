@@ -352,7 +352,7 @@ impl RateDecks {
             decks: control.decks.clone(),
             configuration: Arc::clone(&control.configuration),
             replica: control.replica.clone(),
-            config: control.switch.config.clone(),
+            config: control.services.config.clone(),
             imports,
         }
     }

@@ -89,7 +89,7 @@ impl Doctor {
             cluster: Arc::clone(&control.cluster),
             health: Arc::clone(&control.health),
             diagnostics: Arc::clone(&control.diagnostics),
-            config: control.switch.config.clone(),
+            config: control.services.config.clone(),
         }
     }
 }

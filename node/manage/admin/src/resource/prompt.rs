@@ -140,7 +140,7 @@ impl Prompts {
         Self {
             replica: control.replica.clone(),
             known: KnownTenants::new(control),
-            relay: control.switch.relay.clone(),
+            relay: control.services.relay.clone(),
             turn: tokio::sync::Mutex::default(),
         }
     }

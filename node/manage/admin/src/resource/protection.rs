@@ -125,7 +125,7 @@ impl ProtectionApi<Context> for NodeProtection {
 impl NodeProtection {
     pub(super) fn new(control: &Control) -> Self {
         Self {
-            protection: Arc::clone(&control.switch.protection),
+            protection: Arc::clone(&control.services.protection),
             replica: control.replica.clone(),
             gossiped: control.gossiped.clone(),
         }

@@ -165,7 +165,7 @@ impl Recordings {
             calls: Calls::new(control),
             owners: Arc::clone(&control.calls),
             conferences: Conferences::new(control),
-            config: control.switch.config.clone(),
+            config: control.services.config.clone(),
             downloads: Downloads::new(control, downloads),
         }
     }

@@ -1,30 +1,17 @@
-//! Route tests. They explain how a call would be routed, by running a call engine that sends nothing.
+//! Route tests. They explain how a call would be routed.
 
-use std::net::SocketAddr;
 use std::sync::Arc;
 
 use holdline_api::kind::{BadRequest, NotFound};
 use holdline_api::{Problem, RouteApi, RouteTargetView, RouteTestBody, RouteTestView, time};
-use holdline_call::{CallEngine, RejectReason};
 use holdline_control::Control;
-use holdline_leg::CallOptions;
-use holdline_limit::Accounts;
-use holdline_model::balance::PAYMENT_REQUIRED;
-use holdline_model::{
-    CallId, CallRecord, Cause, Cdr, CdrId, Cidr, ClockReading, EndReason, Flow, Name, USERS,
-};
-use holdline_routing::{RouteExplanation, TestedCall, TrunksView};
+use holdline_model::{CallId, Cdr, CdrId, Name, USERS};
+use holdline_routing::{RouteExplanation, TestedCall};
 use holdline_runtime::active_config::ActiveConfig;
-use holdline_runtime::names::KnownNames;
-use holdline_runtime::table::SharedTable;
+use holdline_runtime::switch_handle::SwitchHandle;
 use holdline_runtime::{Replica, ReplicaError};
-use holdline_sip::digest::NonceKey;
 use holdline_sip::message::Uri;
-use holdline_storage::{CdrQuery, StateError, StateReader};
-use holdline_switch::directory::StateDirectory;
-use holdline_switch::network;
-use holdline_transport::Ports;
-use holdline_transport::dns::Locator;
+use holdline_storage::CdrQuery;
 use tokio::sync::watch;
 
 use crate::dispatch::Context;
@@ -34,11 +21,7 @@ use crate::params;
 pub(super) struct RouteTests {
     replica: Replica,
     config: watch::Receiver<Arc<ActiveConfig>>,
-    trunks: watch::Receiver<Arc<TrunksView>>,
-    locator: Locator,
-    slots: SharedTable,
-    ports: Ports,
-    pop: Name,
+    switch: Arc<dyn SwitchHandle>,
 }
 
 impl RouteApi<Context> for RouteTests {
@@ -70,69 +53,23 @@ impl RouteApi<Context> for RouteTests {
 
 impl RouteTests {
     pub(super) fn new(control: &Control) -> Self {
-        let switch = &control.switch;
         Self {
             replica: control.replica.clone(),
-            config: switch.config.clone(),
-            trunks: switch.trunks.clone(),
-            locator: switch.locator.clone(),
-            slots: switch.table().clone(),
-            ports: switch.ports().clone(),
-            pop: control.node_file.node.pop.clone(),
+            config: control.services.config.clone(),
+            switch: Arc::clone(&control.switch),
         }
     }
 
     /// Returns where a call would be routed, and why.
     async fn explain(&self, call: TestedCall) -> Result<RouteExplanation, ReplicaError> {
         let config = Arc::clone(&self.config.borrow());
-        let tests = self.clone();
-        let explained = self.replica.read(move |state| {
-            let mut found = tests.routed(&call, &config);
-            if let Some(record) = &found.record {
-                found.limits = state.limits(|table| table.applicable_limits(record))?;
-                found.rejection = rejection_at_admission(state, record)?.or(found.rejection);
-                if found.rejection.is_some() {
-                    found.targets.clear();
-                }
-            }
-            Ok::<_, StateError>(found)
-        });
-        explained.await
+        let switch = Arc::clone(&self.switch);
+        self.replica.read(move |_| switch.explain(&call, &config)).await
     }
 
     /// Routes a call, without regard to limits and balances. It blocks.
     pub(super) fn routed(&self, call: &TestedCall, config: &ActiveConfig) -> RouteExplanation {
-        let trunks = Arc::clone(&self.trunks.borrow());
-        let ClockReading { now, offset } = self.replica.clock.read();
-        let mut engine = self.engine(config);
-        engine.set_utc_offset(offset);
-        engine.explain(call, now, self.flow(call, config), &trunks)
-    }
-
-    /// Returns a flow on which the call could have arrived at this node.
-    fn flow(&self, call: &TestedCall, config: &ActiveConfig) -> Flow {
-        let trunk = call.trunk.as_ref().and_then(|name| config.routing.trunk(name));
-        let source = trunk.and_then(|trunk| trunk.sources.first()).map(Cidr::network);
-        let node = self.replica.state.node(self.replica.node);
-        let local = node.and_then(|node| node.sip.first().copied());
-        let local = local.unwrap_or_else(|| SocketAddr::from(([0, 0, 0, 0], 5060)));
-        Flow::udp(local, SocketAddr::new(source.unwrap_or_else(|| local.ip()), 5060))
-    }
-
-    fn engine(&self, config: &ActiveConfig) -> CallEngine {
-        let Replica { state, raft, .. } = &self.replica;
-        let options = CallOptions { pop: self.pop.clone(), ..config.shared.calls.clone() };
-        let directory = StateDirectory { state: state.clone(), raft: raft.clone(), logins: None };
-        // This engine sends nothing, so it needs no real secrets.
-        let mut engine = CallEngine::new(options, Arc::clone(&config.routing), [0; 32])
-            .with_registrar(
-                config.shared.registrar.clone(),
-                NonceKey::new([0; 32]),
-                Arc::new(directory),
-            )
-            .with_names(Arc::new(KnownNames(self.locator.clone())));
-        engine.set_listeners(Arc::new(network::listeners(&self.slots.load(), &self.ports)));
-        engine
+        self.switch.route(call, config)
     }
 
     /// Looks up a CDR by its own id or by that of its call.
@@ -155,40 +92,6 @@ impl RouteTests {
             NotFound::problem(format!("CDR {id} does not exist"), "see holdline cdr list")
         })
     }
-}
-
-/// Returns why the replicated state would reject a call that the engine has routed.
-fn rejection_at_admission(
-    state: &StateReader,
-    record: &CallRecord,
-) -> Result<Option<Cause>, StateError> {
-    if let Some(customer) = state.limits(|table| table.suspended_payer(record))? {
-        let text = match state.limits(|table| table.tenants().has(&customer.tenant))? {
-            true => format!("{customer} is suspended").into(),
-            false => format!("tenant {} does not exist", customer.tenant).into(),
-        };
-        return Ok(Some(Cause { reason: EndReason::Suspended, status: 403, text }));
-    }
-    let admission = &record.admission;
-    if !admission.demand.is_emergency && state.disabled_trunks().stops_calls_from(&admission.trunk)
-    {
-        let text = "calls from the trunk are disabled";
-        return Ok(Some(EndReason::TrunkDisabled.cause_with(503, text)));
-    }
-    state.limits(|table| unaffordable(table.accounts(), record))
-}
-
-/// Returns the rejection of a call of which a payer cannot pay its minimum charge now.
-fn unaffordable(accounts: &Accounts, record: &CallRecord) -> Option<Cause> {
-    let admission = &record.admission;
-    let utc = admission.utc_offset.to_utc(admission.at);
-    let (payer, shortage) = record
-        .payers()
-        .find_map(|payer| Some((payer, accounts.shortage(payer.tenant, payer.rate, utc)?)))?;
-    let limit = shortage.as_str();
-    let text = format!("the {limit} of tenant \"{}\" does not cover the call", payer.tenant).into();
-    let reason = RejectReason::of_limit(shortage).end_reason();
-    Some(Cause { reason, status: PAYMENT_REQUIRED, text })
 }
 
 /// Builds the call that a request describes. `old` supplies what the request omits.

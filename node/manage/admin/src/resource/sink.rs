@@ -184,7 +184,7 @@ impl Sinks {
             cursors: control.cursors.clone(),
             peers: control.peers.clone(),
             tenants: KnownTenants::new(control),
-            config: control.switch.config.clone(),
+            config: control.services.config.clone(),
         }
     }
 

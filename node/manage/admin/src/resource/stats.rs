@@ -53,7 +53,7 @@ impl StatsApi<Context> for Statistics {
         let before_ms = since.map_or(Ok(RECENT_MS), |text| params::duration_ms("since", text))?;
         let tenant = caller.resolve_tenant(query.tenant.map(Name::from))?;
         // The known anomalies are those of all calls, and a tenant gets only its own destinations.
-        let known = self.stats.anomalies().filter(|_| tenant.is_none()).unwrap_or_default();
+        let known = self.stats.status().anomalies.filter(|_| tenant.is_none()).unwrap_or_default();
         let comparison = self.stats.read(move |reader| reader.compare(before_ms, tenant, &known));
         Ok(StatsComparisonView::from(&comparison.await.map_err(ReplicaError::from)?))
     }
@@ -61,7 +61,7 @@ impl StatsApi<Context> for Statistics {
 
 impl Statistics {
     pub(super) fn new(control: &Control) -> Self {
-        Self { stats: Arc::clone(&control.switch.stats), load: Arc::clone(&control.load) }
+        Self { stats: Arc::clone(&control.services.stats), load: Arc::clone(&control.load) }
     }
 }
 

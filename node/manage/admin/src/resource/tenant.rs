@@ -173,7 +173,7 @@ impl TenantStates {
             replica: control.replica.clone(),
             tenants: Arc::clone(&control.tenants),
             configuration: Arc::clone(&control.configuration),
-            auth_tokens: control.switch.auth_tokens.clone(),
+            auth_tokens: control.services.auth_tokens.clone(),
             balances: Balances::new(control),
             files: TenantFiles::new(control, imports),
             peers: control.peers.clone(),
@@ -300,7 +300,7 @@ pub(super) struct KnownTenants {
 
 impl KnownTenants {
     pub(super) fn new(control: &Control) -> Self {
-        Self { replica: control.replica.clone(), config: control.switch.config.clone() }
+        Self { replica: control.replica.clone(), config: control.services.config.clone() }
     }
 
     /// Apply accepts any tenant before the first configuration, but only `default` exists then.

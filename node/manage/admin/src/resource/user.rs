@@ -158,7 +158,7 @@ impl Users {
     pub(super) fn new(control: &Control) -> Self {
         Self {
             replica: control.replica.clone(),
-            config: control.switch.config.clone(),
+            config: control.services.config.clone(),
             tenants: KnownTenants::new(control),
         }
     }

@@ -63,7 +63,7 @@ pub(crate) fn router(control: &Control, limits: AdminLimits, downloads: Pool) ->
         applications: Resources::new(control, ConfigSection::Application),
         tenants: Arc::clone(&control.tenants),
         replica: control.replica.clone(),
-        config: control.switch.config.clone(),
+        config: control.services.config.clone(),
     };
     let path = |rest| format!("/{API_VERSION}/Accounts/{{account}}{rest}");
     let all_recordings = get(recordings::list).post(recordings::create);

@@ -8,10 +8,11 @@ use std::sync::Arc;
 
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
+use holdline_protect::Protection;
 use holdline_raft::{Action, AppliedEffect, RaftHandle, low_priority, offload};
 use holdline_runtime::active_config::ActiveConfig;
 use holdline_storage::{StateError, StateReader};
-use holdline_switch::Switch;
+use holdline_transport::Ports;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 use tokio_util::task::TaskTracker;
@@ -26,7 +27,8 @@ type Job<T> = BoxFuture<'static, Option<T>>;
 struct Activator {
     tasks: TaskTracker,
     state: StateReader,
-    switch: Switch,
+    protection: Arc<Protection>,
+    ports: Ports,
     publish: watch::Sender<Arc<ActiveConfig>>,
     rows: RowLoader,
     /// The rows that no job has yet.
@@ -47,7 +49,8 @@ struct Activator {
 pub(crate) async fn run(
     tasks: TaskTracker,
     raft: RaftHandle,
-    switch: Switch,
+    protection: Arc<Protection>,
+    ports: Ports,
     mut loader: ConfigLoader,
     publish: watch::Sender<Arc<ActiveConfig>>,
 ) {
@@ -55,7 +58,8 @@ pub(crate) async fn run(
     let mut this = Activator {
         tasks,
         state: raft.state(),
-        switch,
+        protection,
+        ports,
         publish,
         rows: loader.rows.clone(),
         // These and the first check find what was applied before the subscription.
@@ -153,13 +157,14 @@ impl Activator {
             offload(&self.tasks, move || (loader.load(known), loader)).await.ok()?;
         self.is_paused = false;
         // A version's limits must be in place before the shards resume with it.
-        self.switch.protection.follow_limits(&self.state);
+        self.protection.follow_limits(&self.state);
         if Arc::ptr_eq(&active, &previous) {
             self.free_retired();
             return Some(loader);
         }
         self.abandon_loading();
-        self.switch.install(&active);
+        self.protection.install(&active);
+        active.install(&self.ports);
         if active.version != previous.version {
             self.merging = None;
             if active.is_settled {
@@ -206,7 +211,7 @@ impl Activator {
             Some(Ok(active)) => {
                 self.taken = None;
                 // The limits include each row's rate of API requests.
-                self.switch.protection.follow_limits(&self.state);
+                self.protection.follow_limits(&self.state);
                 self.publish_rows(active);
             }
             Some(Err(error)) => {
@@ -232,7 +237,8 @@ impl Activator {
         // No two configurations share a routing table, so its count tells whether an engine has it.
         Arc::make_mut(&mut active.routing);
         let active = Arc::new(active);
-        self.switch.install_rows(&active);
+        self.protection.install_rows(&active);
+        active.install_rows(&self.ports);
         self.replace(active);
     }
 

@@ -6,15 +6,17 @@
 use std::collections::BTreeSet;
 
 use holdline_config::AlarmsConfig;
+use holdline_history::stats::StatsStatus;
 use holdline_model::alarm::Finding;
-use holdline_model::{Millis, Name, Target, counted};
+use holdline_model::{Name, Target, counted};
 use holdline_routing::{TrunkRole, TrunkState};
 use holdline_runtime::active_config::ActiveConfig;
+use holdline_runtime::clock::Clock;
 use holdline_stats::{Anomaly, Dimension, OTHER, Ratio, RejectedShare};
-use holdline_switch::Switch;
 
 use crate::health::alerts::AlertReport;
 use crate::health::{self, AlarmKind};
+use crate::services::Services;
 use crate::status::TrunkStatus;
 
 /// Tells the customers' resources from the platform's.
@@ -47,17 +49,17 @@ impl<'a> Owners<'a> {
 
 /// Returns the node's report. `trunks` are those of customers whose health is tracked.
 pub(super) fn report(
-    switch: &Switch,
+    services: &Services,
     active: &ActiveConfig,
     trunks: &[TrunkStatus],
     pop: &Name,
-    now: Millis,
+    clock: &Clock,
 ) -> AlertReport {
     let owners = Owners(active);
-    let anomalies = switch.stats.anomalies();
-    let rejected = switch.stats.rejected_shares();
+    let StatsStatus { anomalies, rejected_shares: rejected, active_tenants } =
+        services.stats.status();
     let mut report = AlertReport::new(pop.clone(), anomalies.is_some() && rejected.is_some());
-    add_trunks(&mut report, trunks, switch.stats.active_tenants());
+    add_trunks(&mut report, trunks, active_tenants);
 
     let anomalies = anomalies.iter().flatten().filter_map(|anomaly| {
         let tenant = owners.of_anomaly(anomaly)?;
@@ -75,13 +77,14 @@ pub(super) fn report(
     let rejected = rejected.iter().map(|rejected| of_rejected(owners, rejected));
     report.add(AlarmKind::CallsRejected, rejected.collect(), None);
 
-    let applications = switch.applications.failing();
+    let applications = services.applications.failing();
     let failing = applications.outcomes.iter();
     let failing = failing.map(|((tenant, name), outcome)| of_application(tenant, name, outcome));
     report.add(AlarmKind::ApplicationFailing, failing.collect(), Some(applications.active_tenants));
 
-    let mut limited: BTreeSet<Name> = switch.protection.quotas.limited(now).into_iter().collect();
-    limited.extend(switch.media.audio.tenants_over_share());
+    let mut limited: BTreeSet<Name> =
+        services.protection.quotas.limited(clock.now()).into_iter().collect();
+    limited.extend(services.media.current(clock.monotonic()).tenants_over_share);
     report.add(AlarmKind::TenantOverQuota, limited.iter().map(over_quota).collect(), None);
     report
 }

@@ -32,7 +32,8 @@ pub fn start(
 ) {
     let reporter = Reporter {
         replica: control.replica.clone(),
-        switch: control.switch.clone(),
+        services: control.services.clone(),
+        switch: Arc::clone(&control.switch),
         node: Arc::clone(&control.node),
         cluster: Arc::clone(&control.cluster),
         trunks: Arc::clone(&control.trunks),
@@ -43,12 +44,12 @@ pub fn start(
     runtime.spawn(reporter.run(control.alarm_report.clone()));
     let reviewer = Reviewer {
         replica: control.replica.clone(),
-        config: control.switch.config.clone(),
+        config: control.services.config.clone(),
         health: Arc::clone(&control.health),
     };
     runtime.spawn(reviewer.run());
     runtime.spawn(
-        Arc::clone(&control.load).run(Arc::clone(&control.switch.protection), watches_stalls),
+        Arc::clone(&control.load).run(Arc::clone(&control.services.protection), watches_stalls),
     );
     runtime.spawn(Arc::clone(&control.health).export_metrics());
 }

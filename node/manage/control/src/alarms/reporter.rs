@@ -2,17 +2,15 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use holdline_api::Concern;
-use holdline_guard::OverloadState;
 use holdline_model::alarm::AlarmTable;
 use holdline_protect::disk::DiskFill;
 use holdline_routing::TrunkRole;
 use holdline_runtime::Replica;
 use holdline_runtime::active_config::{NodeProblem, Resource};
-use holdline_switch::Switch;
+use holdline_runtime::switch_handle::SwitchHandle;
 use holdline_telemetry::cgroup;
 use holdline_transport::Tls;
 use tokio::sync::watch;
@@ -21,13 +19,15 @@ use super::customers::{self, Owners};
 use crate::health::stalls::{self, Throttling};
 use crate::health::{AlarmKind, NodeReport, NodeVitals, StallVitals};
 use crate::monitor::{ClusterMonitor, Listeners, NodeMonitor};
+use crate::services::Services;
 use crate::trunks::Trunks;
 
 /// Checks the conditions that only this node can see.
 pub(super) struct Reporter {
     pub(super) replica: Replica,
-    /// Most of its components have a condition of their own.
-    pub(super) switch: Switch,
+    /// Most of them have a condition of their own.
+    pub(super) services: Services,
+    pub(super) switch: Arc<dyn SwitchHandle>,
     pub(super) node: Arc<NodeMonitor>,
     pub(super) cluster: Arc<ClusterMonitor>,
     pub(super) trunks: Arc<Trunks>,
@@ -42,11 +42,11 @@ impl Reporter {
         let Replica { raft, clock, .. } = &self.replica;
         clock.wait_until_set().await;
         let mut before_ms = clock.elapsed_ms();
-        let mut dropped_before = self.switch.protection.dropped.load(Ordering::Relaxed);
+        let mut dropped_before = self.services.protection.status().dropped;
         let mut throttling = Throttling::default();
         loop {
             let now_ms = clock.elapsed_ms();
-            let dropped = self.switch.protection.dropped.load(Ordering::Relaxed);
+            let dropped = self.services.protection.status().dropped;
             let dropped_per_s = (dropped - dropped_before) * 1_000 / (now_ms - before_ms).max(1);
             before_ms = now_ms;
             dropped_before = dropped;
@@ -64,7 +64,7 @@ impl Reporter {
                 // Wait for the pending read, so that reads do not pile up on a hung disk.
                 report.await;
             }
-            let period = self.switch.config.borrow().shared.alarms.period();
+            let period = self.services.config.borrow().shared.alarms.period();
             tokio::time::sleep(period).await;
         }
     }
@@ -74,27 +74,35 @@ impl Reporter {
     async fn report(&self, vitals: &NodeVitals) -> Option<NodeReport> {
         let table = self.replica.singleton::<AlarmTable>().await.ok()?;
         export_metrics(&table);
-        let active = Arc::clone(&self.switch.config.borrow());
+        let active = Arc::clone(&self.services.config.borrow());
         let cluster = self.cluster.status_without_calls();
         let (of_customers, carriers): (Vec<_>, Vec<_>) =
             self.trunks.tracked().into_iter().partition(|trunk| trunk.role == TrunkRole::Customer);
         let report = NodeReport::new(&cluster, &self.node.status(), vitals, &carriers, &table);
         let me = cluster.members.iter().find(|member| member.node == self.replica.node);
         let pop = me.map(|me| me.pop.clone()).unwrap_or_default();
-        let now = self.replica.clock.now();
-        Some(report.with_alerts(customers::report(&self.switch, &active, &of_customers, &pop, now)))
+        let clock = &self.replica.clock;
+        Some(report.with_alerts(customers::report(
+            &self.services,
+            &active,
+            &of_customers,
+            &pop,
+            clock,
+        )))
     }
 
     fn vitals(&self, dropped_per_s: u64, stalls: Option<StallVitals>) -> NodeVitals {
         let Replica { raft, state, clock, .. } = &self.replica;
-        let switch = &self.switch;
+        let services = &self.services;
+        let stats = services.stats.status();
+        let media = services.media.current(clock.monotonic());
         let of_sip =
             self.listeners.certificates().into_iter().map(|file| (file.path, file.contents));
         let others = self.certificates.iter().flat_map(|(path, tls)| {
             tls.certificates().into_iter().map(move |contents| (path.clone(), contents))
         });
         let all = of_sip.chain(others);
-        let active = Arc::clone(&switch.config.borrow());
+        let active = Arc::clone(&services.config.borrow());
         let disabled = state.disabled_trunks();
         let active_version = active.version;
         let owners = Owners(&active);
@@ -123,7 +131,7 @@ impl Reporter {
                 .map(|(path, contents)| (path.display().to_string(), contents.not_after.into()))
                 .chain(active.stir.expiry().map(|(path, end)| (path.display().to_string(), end)))
                 .collect(),
-            is_disk_filling: switch
+            is_disk_filling: services
                 .fill
                 .as_ref()
                 .is_some_and(|fill| *fill.borrow() >= DiskFill::Warn),
@@ -133,31 +141,33 @@ impl Reporter {
             stalls,
             unusable_resources: describe(&active.problems),
             unreadable_certificates: describe(&active.unreadable_certificates),
-            anomalies: switch.stats.anomalies().map(|all| {
+            anomalies: stats.anomalies.map(|all| {
                 all.iter()
                     .filter(|anomaly| owners.is_platform_anomaly(anomaly))
                     .map(|anomaly| (anomaly.subject.to_string(), anomaly.to_string()))
                     .collect()
             }),
-            rejected: switch.stats.rejected_shares().map(|mut all| {
+            rejected: stats.rejected_shares.map(|mut all| {
                 all.retain(|rejected| owners.is_platform(rejected));
                 customers::over_thresholds(all, &active.shared.alarms)
             }),
-            addresses_missing_for: switch
-                .progress
+            addresses_missing_for: self
+                .switch
+                .progress()
                 .borrow()
                 .addresses_missing_for(clock.monotonic()),
-            media_failure: switch.media.failure(clock.monotonic()),
-            is_media_overloaded: switch.media.is_overloaded(),
-            audio_failure: (switch.media.audio.failure(clock.monotonic()))
-                .or_else(|| switch.recordings.transcription_failure()),
-            lacks_media_ports: switch.media.is_exhausted(clock.monotonic()),
-            refused_connections: (switch.ports().streams())
+            media_failure: media.failure,
+            is_media_overloaded: media.is_overloaded,
+            audio_failure: media
+                .audio_failure
+                .or_else(|| services.recordings.transcription_failure()),
+            lacks_media_ports: media.lacks_ports,
+            refused_connections: (services.ports.streams())
                 .map(holdline_transport::Streams::refusals)
                 .unwrap_or_default(),
-            recording_failure: switch.recordings.failure(),
-            push_failure: switch.push.failure(),
-            is_overloaded: switch.protection.overload().0 != OverloadState::Open,
+            recording_failure: services.recordings.failure(),
+            push_failure: self.switch.status().push_failure,
+            is_overloaded: services.protection.status().is_overloaded,
             is_config_behind: state.config().is_some_and(|newest| newest.version > active_version),
         }
     }

@@ -14,17 +14,17 @@ use holdline_model::{CallId, Cdr, EndReason, Transport, USERS};
 use holdline_routing::{Originate, Routing};
 use holdline_runtime::Replica;
 use holdline_runtime::active_config::ActiveConfig;
+use holdline_runtime::switch_handle::SwitchHandle;
 use holdline_runtime::table::SharedTable;
-use holdline_switch::shard::ToShard;
-use holdline_switch::{Switch, shard_of};
 use holdline_trace::{CallEnding, EndingPhase, TraceVerdict};
 use holdline_transport::Ports;
 use parking_lot::Mutex;
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, sleep, timeout};
 use tracing::info;
 
 use crate::queries::{DiagnosticsError, TestCallOrder};
+use crate::services::Services;
 
 /// Places this node's test calls.
 #[derive(Debug)]
@@ -33,7 +33,7 @@ pub(crate) struct TestCalls {
     config: watch::Receiver<Arc<ActiveConfig>>,
     table: SharedTable,
     ports: Ports,
-    shards: Vec<mpsc::Sender<ToShard>>,
+    switch: Arc<dyn SwitchHandle>,
     /// Newest first.
     recent: Mutex<VecDeque<NamedTest>>,
 }
@@ -47,13 +47,17 @@ struct NamedTest {
 }
 
 impl TestCalls {
-    pub(crate) fn new(replica: Replica, switch: &Switch) -> Self {
+    pub(crate) fn new(
+        replica: Replica,
+        services: &Services,
+        switch: Arc<dyn SwitchHandle>,
+    ) -> Self {
         Self {
             replica,
-            config: switch.config.clone(),
-            table: switch.table().clone(),
-            ports: switch.ports().clone(),
-            shards: switch.shards.clone(),
+            config: services.config.clone(),
+            table: services.table.clone(),
+            ports: services.ports.clone(),
+            switch,
             recent: Mutex::default(),
         }
     }
@@ -129,9 +133,10 @@ impl TestCalls {
             routing: Some(Arc::new(routing)),
         };
         let (reply, admitted) = oneshot::channel();
-        let shard = &self.shards[shard_of(slot, self.shards.len())];
-        let sent = shard.try_send(ToShard::Originate(Box::new(order), reply));
-        sent.map(|()| admitted).map_err(|_| DiagnosticsError::Busy(self.replica.node))
+        match self.switch.originate(order, reply) {
+            true => Ok(admitted),
+            false => Err(DiagnosticsError::Busy(self.replica.node)),
+        }
     }
 }
 

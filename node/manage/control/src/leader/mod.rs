@@ -73,7 +73,7 @@ pub(crate) struct LeaderLoop {
     pub(crate) state: StateReader,
     /// The status that each node publishes by gossip.
     pub(crate) view: watch::Receiver<ClusterView>,
-    pub(crate) progress: watch::Receiver<holdline_switch::ownership::OwnershipProgress>,
+    pub(crate) progress: watch::Receiver<holdline_runtime::switch_handle::OwnershipProgress>,
     pub(crate) clock: Clock,
     pub(crate) tasks: TaskTracker,
 }

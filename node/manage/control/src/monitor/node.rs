@@ -11,8 +11,8 @@ use holdline_raft::{Impairment, Role};
 use holdline_runtime::Replica;
 use holdline_runtime::active_config::ActiveConfig;
 use holdline_runtime::pulse::Pulses;
+use holdline_runtime::switch_handle::OwnershipProgress;
 use holdline_storage::DataDir;
-use holdline_switch::ownership::OwnershipProgress;
 use tokio::sync::watch;
 
 use super::apply_watch::ApplyWatch;

@@ -49,7 +49,7 @@ impl AudioHealth {
     }
 
     /// Returns what is wrong, as a phrase that follows the node's name.
-    pub fn failure(&self, now: Instant) -> Option<&'static str> {
+    pub(crate) fn failure(&self, now: Instant) -> Option<&'static str> {
         if self.workers.lock().values().any(|worker| worker.is_crash_looping) {
             return Some("has an audio worker that keeps failing");
         }

@@ -13,7 +13,7 @@ mod progress;
 use std::time::Duration;
 
 use holdline_cluster::forward::Forwarder;
-use holdline_model::{Command, Keyed, NodeId};
+use holdline_model::{Command, Keyed, NodeId, TrunkRegistration};
 use holdline_raft::{RaftHandle, low_priority, offload};
 use holdline_storage::StateReader;
 use tokio_util::task::TaskTracker;
@@ -91,6 +91,12 @@ impl Replica {
     /// Returns the only record of a type, such as the alarm table, or its default if none is stored.
     pub async fn singleton<T: Keyed + Default + Send + 'static>(&self) -> Result<T, ReplicaError> {
         Ok(self.read(|state| state.keyed::<T>(&[])).await?.unwrap_or_default())
+    }
+
+    /// Returns the cluster's registrations with carriers, which are few enough to be read directly.
+    pub fn trunk_registrations(&self) -> Option<Vec<TrunkRegistration>> {
+        let records = self.state.scan_keyed(&[], usize::MAX).ok()?;
+        Some(records.into_iter().map(|(_, record)| record).collect())
     }
 
     /// Waits, with a timeout, until this node has applied everything committed before the call.

@@ -45,6 +45,16 @@ impl From<StatsError> for ReplicaError {
     }
 }
 
+/// The latest evaluation of the statistics. A field is `None` before the first, and while the node is catching up.
+#[derive(Clone, Debug)]
+pub struct StatsStatus {
+    pub anomalies: Option<Vec<Anomaly>>,
+    /// The inbound trunks whose calls are being rejected.
+    pub rejected_shares: Option<Vec<RejectedShare>>,
+    /// How many tenants had calls in the five minutes before the evaluation.
+    pub active_tenants: Option<usize>,
+}
+
 /// Maintains and serves this node's call statistics.
 #[derive(Debug)]
 pub struct StatsService {
@@ -88,20 +98,12 @@ impl StatsService {
         service
     }
 
-    /// Returns the latest anomalies, or `None` before the first evaluation and while the node is
-    /// catching up.
-    pub fn anomalies(&self) -> Option<Vec<Anomaly>> {
-        self.anomalies.borrow().clone()
-    }
-
-    /// Returns the inbound trunks whose calls are being rejected, or `None` if that is not known.
-    pub fn rejected_shares(&self) -> Option<Vec<RejectedShare>> {
-        self.rejected.borrow().clone()
-    }
-
-    /// Returns how many tenants had calls in the five minutes before the last evaluation of anomalies.
-    pub fn active_tenants(&self) -> Option<usize> {
-        self.active_tenants.borrow().filter(|_| !self.is_behind())
+    pub fn status(&self) -> StatsStatus {
+        StatsStatus {
+            anomalies: self.anomalies.borrow().clone(),
+            rejected_shares: self.rejected.borrow().clone(),
+            active_tenants: self.active_tenants.borrow().filter(|_| !self.is_behind()),
+        }
     }
 
     /// Returns whether the node is catching up with a backlog of CDRs.

@@ -22,7 +22,7 @@ pub(super) struct Downloads {
 
 impl Downloads {
     pub(super) fn new(control: &Control, pool: Pool) -> Self {
-        Self { store: control.switch.recordings.clone(), pool }
+        Self { store: control.services.recordings.clone(), pool }
     }
 
     pub(super) async fn respond(

@@ -8,7 +8,6 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use holdline_apply::{LogPosition, apply};
-use holdline_call::CallEngine;
 use holdline_config::{ConfigHistory, ConfigKey, NewConfig};
 use holdline_model::{Command, GroupId, Millis, Name, NodeId, Reply, SetConfig};
 use holdline_protect::Protection;
@@ -183,8 +182,7 @@ impl Node {
         let (sockets, _datagrams) = Sockets::new(SocketOptions::default(), tasks, stop);
         protection.install(&active);
         active.install(&Ports::from(sockets));
-        let options = self.config.call_options(&active.shared);
-        drop(CallEngine::new(options, Arc::clone(&active.routing), [0; 32]));
+        self.config.call_options(&active.shared).validate().unwrap();
         let health = active.shared.trunk_health.clone();
         Trunks::new(NodeId(1), health, active.watched(), [0; 32])
             .handle(Millis(1), TrunkInput::Tick);
