@@ -31,7 +31,7 @@ fn options() -> ClusterOptions {
 /// than `cdrs`. It then has to replay the end of a call on top of an earlier charge.
 fn must_replay_charges(node_file: &Path, cdrs: usize) -> bool {
     let config = Config::load(node_file).unwrap();
-    let engine = holdline_server::open_engine_read_only(&config).unwrap();
+    let engine = holdline_trust::store_keys::open_engine_read_only(&config).unwrap();
     let snapshots = SnapshotStore::open(&config.node.data_dir.join("snapshots")).unwrap();
     let state = StateStore::open(engine, GroupId(0), &snapshots).unwrap().reader();
     let has_calls = state.count_calls().unwrap().values().any(|counts| counts.active() > 0);

@@ -11,6 +11,7 @@ use holdline_storage::{DataDirError, LogError, SnapshotError, StateError};
 use holdline_transport::TlsError;
 use holdline_transport::dns::DnsError;
 use holdline_trust::ClusterKeyringError;
+use holdline_trust::store_keys::StoreKeyError;
 
 /// The reason why a node cannot start or keep running.
 #[derive(Debug, thiserror::Error)]
@@ -27,12 +28,8 @@ pub enum NodeError {
         path.display()
     )]
     Corrupt { path: PathBuf, what: String },
-    #[error(
-        "data directory {} was written with another cluster key: set cluster.key or \
-         cluster.key_file to the key of this cluster",
-        path.display()
-    )]
-    ClusterKey { path: PathBuf },
+    #[error(transparent)]
+    StoreKeys(#[from] StoreKeyError),
     /// The store has lost acknowledged writes, so this node must not vote with it.
     #[error(
         "the store in {} has lost acknowledged writes ({what}): restart the node, and it \

@@ -1,10 +1,9 @@
-//! Secrets derived from the cluster key. All but those of gossip and the store survive a key rotation.
+//! Secrets derived from the cluster key. All but that of gossip survive a key rotation.
 
 use holdline_config::ClusterKey;
 use holdline_model::media::{MediaSecret, Secret};
 use holdline_rpc::ClusterSecret;
 use holdline_sip::digest::NonceKey;
-use holdline_storage::encryption::EncryptionKey;
 use holdline_trust::derive_secret;
 
 /// Returns the cluster secret, which authenticates RPCs.
@@ -23,11 +22,6 @@ pub(crate) fn media_secret(key: &ClusterKey) -> MediaSecret {
     Secret(derive_secret(key.bytes(), "holdline media secret v1"))
 }
 
-/// Returns the key of a store without `[storage.encryption]`.
-pub(crate) fn store_key(key: &ClusterKey) -> EncryptionKey {
-    EncryptionKey::new(derive_secret(key.link(), "holdline stored sdes keys v1"))
-}
-
 /// Returns the key that signs digest nonces.
 pub(crate) fn nonce_key(key: &ClusterKey) -> NonceKey {
     NonceKey::new(derive_secret(key.bytes(), "holdline digest nonce v1"))
@@ -36,6 +30,7 @@ pub(crate) fn nonce_key(key: &ClusterKey) -> NonceKey {
 #[cfg(test)]
 mod tests {
     use holdline_config::SecretCipher;
+    use holdline_trust::store_keys::store_key;
 
     use super::*;
 

@@ -8,7 +8,6 @@
 
 mod admin;
 mod contact_host;
-mod default_keys;
 mod enroll;
 mod error;
 mod found;
@@ -38,4 +37,4 @@ pub use holdline_supervisor::{ChildRelay, Relay};
 pub use machine::{Machine, RealMachine};
 pub use node_runner::{NodeContext, NodeHandle, NodePhase, NodeRunner};
 pub use runner::Node;
-pub use store::{OpenedEngine, open_engine, open_engine_read_only};
+pub use store::{OpenedEngine, open_engine};

@@ -14,15 +14,15 @@ use holdline_control::{reencrypt, scrub};
 use holdline_model::GroupId;
 use holdline_raft::Storage;
 use holdline_storage::encryption::Keyring;
-use holdline_storage::engine::{OnCorruption, OverlayEngine};
+use holdline_storage::engine::OnCorruption;
 use holdline_storage::{
     DataDir, DataDirError, EncryptedEngine, Engine, EngineError, LogError, LogOptions, LogStore,
     RocksEngine, SnapshotStore, Space, StateStore, SyncMark, mark_corrupt,
 };
+use holdline_trust::store_keys::DefaultKeys;
 use tracing::{error, info, warn};
 
 use crate::NodeError;
-use crate::default_keys::DefaultKeys;
 
 /// Opens or creates the store in the data directory.
 pub(crate) fn open(config: &Config, group: GroupId) -> Result<(DataDir, Storage), NodeError> {
@@ -112,26 +112,6 @@ pub fn open_engine(directory: &Path, config: &Config) -> Result<OpenedEngine, No
         reencrypt::start(&encrypted);
     }
     Ok((encrypted, keys))
-}
-
-/// Opens the database of a stopped node without changing any file. Writes to the state stay in
-/// memory. The caller must hold the directory's lock.
-///
-/// # Errors
-/// The keys do not match the directory, or the database is missing or corrupt.
-pub fn open_engine_read_only(config: &Config) -> Result<Arc<dyn Engine>, NodeError> {
-    let directory = &config.node.data_dir;
-    let mut random = [0; 72];
-    let mut nonce = [0; 16];
-    getrandom::fill(&mut random)?;
-    getrandom::fill(&mut nonce)?;
-    let keys = match Keyring::open_read_only(directory, &config.storage.keys, random)? {
-        Some(keys) => keys,
-        None => DefaultKeys::of(directory, config.cluster.key)?.keyring(nonce),
-    };
-    let rocks = RocksEngine::open_read_only(&directory.join("db"), &config.storage.rocksdb);
-    let overlay = OverlayEngine::new(Arc::new(rocks.map_err(DataDirError::from)?));
-    Ok(Arc::new(EncryptedEngine::new(Arc::new(overlay), Arc::new(keys))))
 }
 
 /// Describes the corruption, if that is why the store failed to open.

@@ -6,6 +6,7 @@
 //! | `authority` | the operator's CA (`holdline ca`) |
 //! | `derived_ca` | certificates derived from the cluster key |
 //! | `secrets` | secrets derived from the cluster key |
+//! | [`store_keys`] | the keys that open the store |
 //! | `ring` | the key rotation protocol, without I/O |
 //! | `keyring` | this node's keys, in memory and on disk |
 //! | `revocations` | the revocation list of removed nodes |
@@ -36,6 +37,7 @@ pub mod name;
 mod revocations;
 mod ring;
 mod secrets;
+pub mod store_keys;
 #[cfg(test)]
 mod tests;
 

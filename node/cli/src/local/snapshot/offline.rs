@@ -87,7 +87,7 @@ pub(super) fn metadata(
 /// Replays the log. A terminal shows the current entry, which identifies one that hangs or aborts.
 pub(super) fn replay(config: &Config, stop_before: Option<u64>) -> Result<ReplayedLog, CliError> {
     let counter = EntryCounter::new();
-    let open = || holdline_server::open_engine_read_only(config);
+    let open = || holdline_trust::store_keys::open_engine_read_only(config);
     let mut on_entry = |index: u64| counter.show(index);
     let replayed = replay_log(open, GroupId(0), stop_before, &mut on_entry);
     counter.end();

@@ -6,19 +6,40 @@
 //! Invariant: `KEY_ID` names a new key only when no value needs another.
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
-use holdline_config::ClusterKey;
-use holdline_storage::encryption::{EncryptionKey, Keyring};
-use holdline_storage::{DataDirError, NumberFile};
-use holdline_trust::ClusterKeyring;
+use holdline_config::{ClusterKey, Config};
+use holdline_storage::encryption::{EncryptionKey, Keyring, KeyringError};
+use holdline_storage::engine::OverlayEngine;
+use holdline_storage::{DataDirError, EncryptedEngine, Engine, NumberFile, RocksEngine};
 
-use crate::NodeError;
-use crate::keys::store_key;
+use crate::keyring::{ClusterKeyring, ClusterKeyringError};
+use crate::secrets::derive_secret;
+
+/// Why a store cannot be opened with the node's keys.
+#[derive(Debug, thiserror::Error)]
+pub enum StoreKeyError {
+    #[error(
+        "data directory {} was written with another cluster key: set cluster.key or \
+         cluster.key_file to the key of this cluster",
+        path.display()
+    )]
+    ClusterKey { path: PathBuf },
+    #[error(transparent)]
+    DataDir(#[from] DataDirError),
+    /// The configured encryption keys do not match the data directory.
+    #[error(transparent)]
+    Keys(#[from] KeyringError),
+    #[error(transparent)]
+    ClusterKeys(#[from] ClusterKeyringError),
+    #[error("cannot read random numbers from the operating system: {0}")]
+    Random(#[from] getrandom::Error),
+}
 
 /// The keys that open a data directory.
 #[derive(Debug)]
-pub(crate) struct DefaultKeys<'a> {
+pub struct DefaultKeys<'a> {
     directory: &'a Path,
     /// The key that encrypts.
     current: ClusterKey,
@@ -32,7 +53,7 @@ impl<'a> DefaultKeys<'a> {
     ///
     /// With a wrong cluster key, a node would write data that the right one cannot decrypt. Only a
     /// rotation may therefore change the key once the node has entered a cluster or was restored.
-    pub(crate) fn of(directory: &'a Path, configured: ClusterKey) -> Result<Self, NodeError> {
+    pub fn of(directory: &'a Path, configured: ClusterKey) -> Result<Self, StoreKeyError> {
         let stored = NumberFile::new(directory, KEY_ID).read();
         let stored = stored.map_err(|cause| DataDirError::Io { path: directory.into(), cause })?;
         let has_data = directory.join("CLUSTER_ID").exists()
@@ -48,14 +69,14 @@ impl<'a> DefaultKeys<'a> {
             }
             Some(used) => (used, None),
             None if has_data && stored.is_some() => {
-                return Err(NodeError::ClusterKey { path: directory.into() });
+                return Err(StoreKeyError::ClusterKey { path: directory.into() });
             }
             None => (configured, None),
         };
         Ok(Self { directory, current, previous, is_recorded: used == Some(current) })
     }
 
-    pub(crate) fn keyring(&self, nonce: [u8; 16]) -> Keyring {
+    pub fn keyring(&self, nonce: [u8; 16]) -> Keyring {
         if self.current == original(self.current) {
             return Keyring::for_calls(store_key(&self.current), nonce);
         }
@@ -65,18 +86,44 @@ impl<'a> DefaultKeys<'a> {
         Keyring::for_secrets(&keys, nonce)
     }
 
-    pub(crate) const fn needs_reencryption(&self) -> bool {
+    pub const fn needs_reencryption(&self) -> bool {
         self.previous.is_some()
     }
 
     /// Records that the store needs only the current key.
-    pub(crate) fn record(&self) -> Result<(), DataDirError> {
+    pub fn record(&self) -> Result<(), DataDirError> {
         if self.is_recorded {
             return Ok(());
         }
         let written = NumberFile::new(self.directory, KEY_ID).write(id(&self.current));
         written.map_err(|cause| DataDirError::Io { path: self.directory.into(), cause })
     }
+}
+
+/// Opens the database of a stopped node without changing any file. Writes to the state stay in
+/// memory. The caller must hold the directory's lock.
+///
+/// # Errors
+/// The keys do not match the directory, or the database is missing or corrupt.
+pub fn open_engine_read_only(config: &Config) -> Result<Arc<dyn Engine>, StoreKeyError> {
+    let directory = &config.node.data_dir;
+    let mut random = [0; 72];
+    let mut nonce = [0; 16];
+    getrandom::fill(&mut random)?;
+    getrandom::fill(&mut nonce)?;
+    let keys = match Keyring::open_read_only(directory, &config.storage.keys, random)? {
+        Some(keys) => keys,
+        None => DefaultKeys::of(directory, config.cluster.key)?.keyring(nonce),
+    };
+    let rocks = RocksEngine::open_read_only(&directory.join("db"), &config.storage.rocksdb);
+    let overlay = OverlayEngine::new(Arc::new(rocks.map_err(DataDirError::from)?));
+    Ok(Arc::new(EncryptedEngine::new(Arc::new(overlay), Arc::new(keys))))
+}
+
+/// Returns the key of a store without `[storage.encryption]`.
+#[must_use]
+pub fn store_key(key: &ClusterKey) -> EncryptionKey {
+    EncryptionKey::new(derive_secret(key.link(), "holdline stored sdes keys v1"))
 }
 
 const fn original(key: ClusterKey) -> ClusterKey {
