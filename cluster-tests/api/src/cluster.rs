@@ -7,7 +7,7 @@ use std::time::Duration;
 use holdline_admin::{AdminLimits, AdminOptions};
 use holdline_config::{Config, NewConfig, files};
 use holdline_control::ConfigChange;
-use holdline_control::health::AlarmKind;
+use holdline_control::health::rules::AlarmKind;
 use holdline_guard::BanScope;
 use holdline_model::access::{AccessCommand, AccessRole, ApiToken};
 use holdline_model::alarm::{AlarmCommand, AlarmReview, AlarmTable, Silence};

@@ -8,7 +8,7 @@ use async_trait::async_trait;
 use holdline_cluster::gossip::ExitNotice;
 use holdline_config::Config;
 use holdline_control::NodeMonitor;
-use holdline_control::health::readiness::checks;
+use holdline_control::health::rules::readiness::checks;
 use holdline_runtime::clock::Clock;
 use holdline_supervisor::Relay;
 use holdline_transport::{Tls, TlsFiles};

@@ -8,7 +8,7 @@ use holdline_cluster::forward::{self, Forwarder};
 use holdline_config::Config;
 use holdline_control::active_config::ConfigLoader;
 use holdline_control::raft_timing::RaftTiming;
-use holdline_control::{Control, ControlParts, NodeMonitor, alarms};
+use holdline_control::{Control, ControlParts, NodeMonitor};
 use holdline_raft::{Lease, RaftHandle, RaftNode};
 use holdline_runtime::table::SharedTable;
 use holdline_runtime::{NodeRuntime, Replica};
@@ -176,7 +176,7 @@ async fn open_admin(
     };
     let watched = of_admin.iter().map(|(tls, files)| (files.certificate.clone(), tls.clone()));
     let watched = of_cluster.clone().into_iter().chain(watched).collect();
-    alarms::start(runtime, control, watched, machine.watches_stalls());
+    holdline_control::start_alarms(runtime, control, watched, machine.watches_stalls());
     let certificates = [
         of_cluster.map(|(_, tls)| tls).zip(config.cluster.tls.clone()),
         config.sip.tls.clone().map(|files| (sip_tls.clone(), files)),

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use holdline_control::health::AlarmKind;
+use holdline_control::health::rules::AlarmKind;
 use holdline_model::alarm::{AlarmCommand, AlarmReview, AlarmTable};
 use holdline_model::{CallId, Command, limits};
 use holdline_storage::Table;

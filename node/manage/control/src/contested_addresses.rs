@@ -16,7 +16,7 @@ use holdline_runtime::Replica;
 use holdline_runtime::names::KnownNames;
 use parking_lot::Mutex;
 
-use crate::health::AlarmKind::AddressContested;
+use crate::health::rules::AlarmKind::AddressContested;
 use crate::services::Services;
 
 const ROUND: Duration = Duration::from_secs(1);

@@ -14,7 +14,7 @@ use holdline_storage::StateReader;
 use holdline_trust::Revocations;
 use tokio::sync::watch;
 
-use crate::monitor::LoadHistory;
+use crate::health::monitor::LoadHistory;
 use crate::services::Services;
 
 /// Beats for as long as Raft's main loop responds.

@@ -28,8 +28,8 @@ use tracing::info;
 
 use crate::access::AccessStore;
 use crate::audit_trail::AuditTrail;
+use crate::health::monitor::ClusterMonitor;
 use crate::key_rotation::KeyRotation;
-use crate::monitor::ClusterMonitor;
 
 /// A new node's request for the cluster key, in JSON. The response is a
 /// `Result<KeyGrant, String>`.

@@ -21,18 +21,18 @@
 //! | [`Membership`] | founds the cluster, and changes and drains its members |
 //! | [`Peers`] | sends queries to several nodes |
 //! | [`Tenants`] | plans and commits changes to the rows of tenants |
-//! | [`Trunks`] | reports, enables and disables trunks |
+//! | [`Trunks`] | enables and disables trunks |
 //!
 //! | other module | purpose |
 //! |---|---|
 //! | [`active_config`] | loads and activates each version of the cluster configuration |
-//! | [`alarms`] | raises and clears alarms |
 //! | `bans` | commits the manual bans that were made without a quorum |
 //! | `contested_addresses` | records who keeps an address that the host names of several tenants have |
 //! | `drain` | moves the slots away before a shutdown |
 //! | `error`, `problem` | the components' errors, and the API problems that they become |
 //! | `followers` | keeps the peer list, the load report and the revocation list current |
-//! | [`health`] | evaluates status: readiness, alarm conditions and the health verdict |
+//! | `formats` | finds the formats that the members support, and records the active one |
+//! | [`health`] | status, readiness, the health verdict and alarms |
 //! | `initial_config` | commits the first cluster configuration |
 //! | `leader` | the leader's tasks |
 //! | `plan` | checks a configuration change: rights, names and destructive effects |
@@ -40,12 +40,10 @@
 //! | [`raft_timing`], `round_trips` | measure round-trip times and tune Raft's timeouts to them |
 //! | [`reencrypt`], [`scrub`] | background passes over the store |
 //! | [`staging`] | commits large changes in throttled chunks |
-//! | `status` | the types that describe a node and the cluster |
 //! | `takeover_events` | reports the calls that this node has taken over |
 
 mod access;
 pub mod active_config;
-pub mod alarms;
 mod audit_trail;
 mod bans;
 mod calls;
@@ -58,14 +56,13 @@ mod diagnostics;
 mod drain;
 mod error;
 mod followers;
+mod formats;
 pub mod health;
-mod health_monitor;
 mod initial_config;
 mod join_tokens;
 mod key_rotation;
 mod leader;
 mod membership;
-mod monitor;
 mod peers;
 mod plan;
 mod problem;
@@ -79,7 +76,6 @@ pub mod scrub;
 mod services;
 pub mod staging;
 mod start;
-mod status;
 mod takeover_events;
 mod tenants;
 mod trunks;
@@ -95,18 +91,18 @@ pub use decks::{ActiveDeck, ActiveDecks, DeckUpload, Decks, ImportedRates};
 pub use diagnostics::Diagnostics;
 pub use drain::{CallsAtAddress, drain};
 pub use error::ClusterApiError;
-pub use health_monitor::HealthMonitor;
+pub use health::monitor::{ClusterMonitor, Listeners, LoadHistory, NodeMonitor, TrunkMonitor};
+pub use health::service::HealthMonitor;
+pub use health::status::{
+    ClusterStatus, ListenerStatus, LocalStatus, MemberStatus, NodeCertificate, TrunkStatus,
+};
 pub use join_tokens::{JoinTokens, KeyGrant, KeyRequest, is_join_token};
 pub use key_rotation::KeyRotation;
 pub use membership::Membership;
-pub use monitor::{ClusterMonitor, Listeners, LoadHistory, NodeMonitor};
 pub use peers::Peers;
 pub use plan::{ConfigChange, ConfigOutcome};
 pub use queries::{Checkup, DiagnosticsError, TestCallOrder};
 pub use services::Services;
-pub use start::{ControlParts, start};
-pub use status::{
-    ClusterStatus, ListenerStatus, LocalStatus, MemberStatus, NodeCertificate, TrunkStatus,
-};
+pub use start::{ControlParts, start, start_alarms};
 pub use tenants::{NewRows, TenantChange, Tenants};
 pub use trunks::Trunks;

@@ -7,7 +7,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::Instrument as _;
 
 use crate::error::ClusterApiError;
-use crate::monitor::MemberChanges;
+use crate::health::monitor::MemberChanges;
 use crate::recording_copies::RecordingCopies;
 
 /// Changes the membership through this node. Clones are cheap.

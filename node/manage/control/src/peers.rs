@@ -16,7 +16,7 @@ use holdline_raft::RaftHandle;
 use holdline_trace::{GatheredTraces, TraceRequest};
 use tokio::time::{sleep, timeout};
 
-use crate::monitor::ClusterMonitor;
+use crate::health::monitor::ClusterMonitor;
 use crate::queries::{EraseTraces, GetPurgeProgress, GetQuotaUsage, GetSinkStates, ReadTraces};
 
 /// Collects what only a particular node has. Clones are cheap.

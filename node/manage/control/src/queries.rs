@@ -17,8 +17,6 @@ use holdline_trust::KeyringStatus;
 use serde::{Deserialize, Serialize};
 
 use crate::active_config::requirements::Validation;
-use crate::health::alerts::AlertReport;
-use crate::health::{HealthVerdict, NodeReport};
 
 /// Declares each query as a tuple struct. Its name identifies it on the wire.
 macro_rules! queries {
@@ -35,7 +33,7 @@ macro_rules! queries {
         )*
 
         #[cfg(test)]
-        fn add_queries(golden: &mut holdline_golden::Golden) {
+        pub(crate) fn add_queries(golden: &mut holdline_golden::Golden) {
             $(
                 golden.json::<$name>(concat!(stringify!($name), "/request"));
                 golden.json::<$response>(concat!(stringify!($name), "/response"));
@@ -43,6 +41,8 @@ macro_rules! queries {
         }
     };
 }
+
+pub(crate) use queries;
 
 queries! {
     /// Places, changes or hangs up a call, if the node owns its slot.
@@ -56,12 +56,6 @@ queries! {
     AwaitTrunk(Name, bool) -> ();
     /// Validates the stored form of a configuration against the node.
     ValidateConfig(String) -> Validation;
-    /// Returns the node's alarm report, with its readiness at this moment.
-    GetAlarmReport() -> NodeReport;
-    /// Returns the problems of customers that the node sees, if its report is current.
-    GetAlertReport() -> Option<AlertReport>;
-    /// Returns the health verdict, if the node is the leader.
-    GetHealth() -> Option<HealthVerdict>;
     /// Erases a number from the node's top lists and traces. Returns the number of traces, or `None`
     /// if it is still working.
     EraseTraces(PersonalNumber) -> Option<usize>;
@@ -159,6 +153,7 @@ mod tests {
 
         let mut golden = holdline_golden::Golden::new("queries");
         add_queries(&mut golden);
+        crate::health::queries::add_queries(&mut golden);
         golden.json::<ReadTraces>(&format!("{}/request", ReadTraces::NAME));
         golden.json::<KeyRequest>("join-key/request");
         golden.json::<Result<KeyGrant, String>>("join-key/response");

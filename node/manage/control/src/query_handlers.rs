@@ -9,10 +9,11 @@ use holdline_delivery::{FeedKind, Outbox};
 use holdline_runtime::{NodeRuntime, Replica, SearchCdrs};
 
 use crate::components::Control;
+use crate::health::queries::{GetAlarmReport, GetAlertReport, GetHealth};
 use crate::queries::{
-    AwaitConfig, AwaitTenants, AwaitTrunk, EraseTraces, GetAlarmReport, GetAlertReport, GetDigest,
-    GetHealth, GetPurgeProgress, GetQuotaUsage, GetSinkStates, GetSupportReport, ReadTraces,
-    RunCheckup, ServeCall, SyncKeys, TestCall, ValidateConfig,
+    AwaitConfig, AwaitTenants, AwaitTrunk, EraseTraces, GetDigest, GetPurgeProgress, GetQuotaUsage,
+    GetSinkStates, GetSupportReport, ReadTraces, RunCheckup, ServeCall, SyncKeys, TestCall,
+    ValidateConfig,
 };
 
 /// Registers the handler of each query. They serve until the node halts.

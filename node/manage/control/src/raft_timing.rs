@@ -6,20 +6,19 @@
 //! connects. Nodes with different timeouts are safe together, because a new leader waits for the
 //! leases of its predecessor to expire (see `lease` in `holdline_raft`).
 
+use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use futures::future::join_all;
 use holdline_config::Config;
-use holdline_model::{Millis, NodeAddress};
+use holdline_model::{Millis, NodeAddress, NodeId};
 use holdline_raft::RaftTuning;
 use holdline_storage::NumberFile;
 use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout};
 use tracing::{info, warn};
-
-use crate::status::TimerTuning;
 
 /// The round-trip time that this node's timeouts allow for, and the stored measurement.
 #[derive(Clone, Debug)]
@@ -160,6 +159,65 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 const STEP_MS: u64 = 5;
 /// A longer round-trip time would require timeouts beyond the maximum age of a proposal.
 const MAX_ROUND_TRIP_MS: u64 = 500;
+
+/// The network latency that a node's election and lease timers are tuned for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct TimerTuning {
+    /// The longest round trip between voters that the timers tolerate.
+    pub fit: Duration,
+    /// Whether a restart auto-tunes the timers to the measured round trips.
+    pub adapt: bool,
+    /// `cluster.raft.lease_ms`, without the allowance for the round trip.
+    pub configured_lease: Duration,
+}
+
+impl TimerTuning {
+    /// Returns the round trip in whole milliseconds if it is too long for the timers, which causes
+    /// spurious elections.
+    #[must_use]
+    pub fn exceeded_by(&self, farthest: RoundTrip) -> Option<u64> {
+        let apart = Duration::from_micros(farthest.micros);
+        // Timers are tuned to TCP connects, but this is the time of an RPC, which includes processing.
+        let margin = if self.adapt { self.fit / 10 } else { Duration::ZERO };
+        (apart > self.fit + margin).then(|| farthest.micros.div_ceil(1_000))
+    }
+
+    /// Returns the advice for when voters are `apart_ms` apart and the timers are too short. `who`
+    /// names the nodes to restart.
+    #[must_use]
+    pub fn remedy(&self, apart_ms: u64, who: &str) -> String {
+        if self.adapt {
+            format!("restart {who}, so that the timers are auto-tuned")
+        } else {
+            format!("set cluster.round_trip_ms to {apart_ms}, or remove it, and restart {who}")
+        }
+    }
+}
+
+/// Returns the longest round trip between two voters. If the two directions differ, the shorter one
+/// is used, because the longer one includes scheduling delay.
+#[must_use]
+pub(crate) fn farthest(trips: &[RoundTrip], votes: impl Fn(NodeId) -> bool) -> Option<RoundTrip> {
+    let mut pairs: BTreeMap<(NodeId, NodeId), u64> = BTreeMap::new();
+    for trip in trips.iter().filter(|trip| votes(trip.from) && votes(trip.to)) {
+        let pair = (trip.from.min(trip.to), trip.from.max(trip.to));
+        let known = pairs.entry(pair).or_insert(trip.micros);
+        *known = trip.micros.min(*known);
+    }
+    let farthest = pairs.into_iter().max_by_key(|(_, micros)| *micros);
+    farthest.map(|((from, to), micros)| RoundTrip { from, to, micros })
+}
+
+/// A round-trip time measured by one node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RoundTrip {
+    /// The measuring node.
+    pub from: NodeId,
+    /// The peer.
+    pub to: NodeId,
+    /// The minimum of the recent samples, in microseconds.
+    pub micros: u64,
+}
 
 #[cfg(test)]
 mod tests {

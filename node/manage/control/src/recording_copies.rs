@@ -24,7 +24,7 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 use tracing::info;
 
-use crate::health::AlarmKind::{RecordingCopiesLow, RecordingsLost};
+use crate::health::rules::AlarmKind::{RecordingCopiesLow, RecordingsLost};
 
 /// The pause between two rounds, and between two pages of a pass.
 const ROUND: Duration = Duration::from_secs(2);

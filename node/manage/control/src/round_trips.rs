@@ -13,8 +13,7 @@ use holdline_raft::{RaftHandle, offload};
 use holdline_runtime::NodeRuntime;
 use tracing::warn;
 
-use crate::raft_timing::RaftTiming;
-use crate::status::{RoundTrip, farthest};
+use crate::raft_timing::{RaftTiming, RoundTrip, farthest};
 
 /// Publishes round-trip times. Also stores the longest time between voters for the next start, and
 /// warns once if it exceeds what this node's timeouts allow for.

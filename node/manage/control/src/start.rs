@@ -1,5 +1,6 @@
 //! Creates the components of the control plane, and starts its background tasks.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use holdline_cluster::forward::Forwarder;
@@ -24,16 +25,18 @@ use crate::components::Control;
 use crate::configuration::{Configuration, Validator};
 use crate::decks::Decks;
 use crate::diagnostics::{Diagnostics, HostChecks, TestCalls};
-use crate::health::readiness::Readiness;
-use crate::health_monitor::HealthMonitor;
+use crate::formats;
+use crate::health::alarms::{Reporter, Reviewer};
+use crate::health::monitor::{
+    ClusterMonitor, FailbackWatch, Listeners, LoadHistory, MemberChanges, NodeMonitor, TrunkMonitor,
+};
+use crate::health::rules::readiness::Readiness;
+use crate::health::service::HealthMonitor;
 use crate::join_tokens::JoinTokens;
 use crate::key_rotation::KeyRotation;
 use crate::leader::cdrs::{self, CdrMaintenance};
-use crate::leader::{self, LeaderLoop, formats};
+use crate::leader::{self, LeaderLoop};
 use crate::membership::Membership;
-use crate::monitor::{
-    ClusterMonitor, FailbackWatch, Listeners, LoadHistory, MemberChanges, NodeMonitor,
-};
 use crate::peers::Peers;
 use crate::raft_timing::RaftTiming;
 use crate::services::Services;
@@ -130,6 +133,38 @@ pub fn start(
     let configuration = Arc::clone(&control.configuration);
     runtime.spawn(initial_config::run(runtime.clone(), replica.clone(), configuration));
     Ok(control)
+}
+
+/// Starts the tasks of the alarms. `certificates` lists the certificates in use other than those for SIP. With
+/// `watches_stalls`, the node reports its stalls, its CPU throttling and its CPU usage.
+pub fn start_alarms(
+    runtime: &NodeRuntime,
+    control: &Control,
+    certificates: Vec<(PathBuf, Tls)>,
+    watches_stalls: bool,
+) {
+    let reporter = Reporter {
+        replica: control.replica.clone(),
+        services: control.services.clone(),
+        switch: Arc::clone(&control.switch),
+        node: Arc::clone(&control.node),
+        cluster: Arc::clone(&control.cluster),
+        trunks: Arc::clone(&control.trunks.monitor),
+        listeners: Arc::clone(&control.listeners),
+        certificates,
+        watches_stalls,
+    };
+    runtime.spawn(reporter.run(control.alarm_report.clone()));
+    let reviewer = Reviewer {
+        replica: control.replica.clone(),
+        config: control.services.config.clone(),
+        health: Arc::clone(&control.health),
+    };
+    runtime.spawn(reviewer.run());
+    runtime.spawn(
+        Arc::clone(&control.load).run(Arc::clone(&control.services.protection), watches_stalls),
+    );
+    runtime.spawn(Arc::clone(&control.health).export_metrics());
 }
 
 /// Returns a channel that carries the reason why slot moves are rejected while this node leads.
@@ -282,13 +317,13 @@ fn listeners(parts: &ControlParts) -> Listeners {
 }
 
 fn trunks(parts: &ControlParts, peers: Peers) -> Trunks {
-    Trunks {
+    let monitor = TrunkMonitor {
         replica: parts.replica.clone(),
         config: parts.services.config.clone(),
         view: parts.switch.trunks(),
         locator: parts.services.locator.clone(),
-        peers,
-    }
+    };
+    Trunks { replica: parts.replica.clone(), monitor: Arc::new(monitor), peers }
 }
 
 fn health_monitor(parts: &ControlParts, cluster: Arc<ClusterMonitor>) -> HealthMonitor {

@@ -9,7 +9,7 @@ use holdline_api::{
     AcknowledgeQuery, AlarmApi, AlarmKind, AlarmReceiverView, AlarmSeverity, AlarmView, AlarmsView,
     AlertQuery, AlertView, PageView, PagingQuery, Problem, SilenceQuery, SilenceView,
 };
-use holdline_control::health::{NodeReport, Observation, RESTORE_QUORUM};
+use holdline_control::health::rules::{NodeReport, Observation, RESTORE_QUORUM};
 use holdline_control::{ClusterMonitor, Control};
 use holdline_model::alarm::{
     Alarm, AlarmCommand, AlarmEvent, AlarmMatcher, AlarmScope, AlarmStep, AlarmTable, OperatorNote,

@@ -7,7 +7,7 @@ use holdline_api::{
     ClusterApi, ClusterHealthView, ClusterInitView, FinalizedView, InitQuery, LOG_INDEX, NodeView,
     PageView, PendingUpgrade, Problem, ReplicaCheckView, Reply, YesQuery, time,
 };
-use holdline_control::health::{HealthVerdict, cdr_copies, placement, pop_loss, readiness};
+use holdline_control::health::rules::{HealthVerdict, cdr_copies, placement, pop_loss, readiness};
 use holdline_control::{
     ClusterApiError, ClusterMonitor, ClusterStatus, Control, HealthMonitor, LocalStatus,
     MemberStatus, Membership, NodeMonitor,

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use futures::future::{join, join_all};
 use holdline_api::{DiagnosticsApi, DoctorView, FindingView, NodeReportView, Problem, Reason};
 use holdline_config::SharedConfig;
-use holdline_control::health::{placement, pop_loss};
+use holdline_control::health::rules::{placement, pop_loss};
 use holdline_control::{Checkup, ClusterMonitor, Control, Diagnostics, HealthMonitor};
 use holdline_model::NodeId;
 use holdline_routing::EMERGENCY_NUMBERS;

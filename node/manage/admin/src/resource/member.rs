@@ -8,7 +8,7 @@ use holdline_api::{
     MembershipChangeView, PopsView, Problem, ReplaceQuery, SuccessorQuery, ToleranceView,
     TransferQuery, time,
 };
-use holdline_control::health::{cdr_copies, evaluate, placement, quorum_of};
+use holdline_control::health::rules::{cdr_copies, evaluate, placement, quorum_of};
 use holdline_control::{
     ClusterApiError, ClusterMonitor, ClusterStatus, Control, MemberStatus, Membership,
 };

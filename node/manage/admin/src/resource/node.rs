@@ -8,7 +8,7 @@ use axum::http::StatusCode;
 use axum::http::header::CONTENT_TYPE;
 use holdline_api::kind::Unavailable;
 use holdline_api::{LocalNodeApi, Problem, Raw, ReadyQuery, Reply};
-use holdline_control::health::readiness::{ReadinessCheck, cdr_check, checks};
+use holdline_control::health::rules::readiness::{ReadinessCheck, cdr_check, checks};
 use holdline_control::{Control, Diagnostics, NodeMonitor};
 
 use crate::DOCUMENT;

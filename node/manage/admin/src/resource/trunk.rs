@@ -53,7 +53,10 @@ impl TrunkApi<Context> for TrunkStates {
             let rows =
                 rows.filter(|trunk| is_wanted(trunk)).map(|trunk| (trunk.name.clone(), trunk));
             let PageView { items, next } = listing.page(document, rows);
-            PageView { items: trunks.status_of(items).iter().map(TrunkView::from).collect(), next }
+            PageView {
+                items: trunks.monitor.status_of(items).iter().map(TrunkView::from).collect(),
+                next,
+            }
         });
         Ok(page.await?)
     }
@@ -154,6 +157,6 @@ impl TrunkStates {
         let found = active.tenants.trunk(name);
         let found = found.filter(|trunk| belongs_to(trunk, caller.tenant.as_ref()));
         let unknown = || ClusterApiError::UnknownTrunk(params::shortened(name).into()).into();
-        self.trunks.status_of(found).first().map(TrunkView::from).ok_or_else(unknown)
+        self.trunks.monitor.status_of(found).first().map(TrunkView::from).ok_or_else(unknown)
     }
 }

@@ -28,9 +28,9 @@ use tokio::net::TcpStream;
 use tokio::sync::{Mutex, oneshot, watch};
 use tokio::time::{Instant, timeout, timeout_at};
 
-use crate::monitor::Listeners;
+use crate::health::monitor::Listeners;
+use crate::health::status::{ListenerStatus, TrunkStatus};
 use crate::queries::Checkup;
-use crate::status::{ListenerStatus, TrunkStatus};
 use crate::trunks::Trunks;
 
 /// Checks this node's host.
@@ -82,7 +82,7 @@ impl HostChecks {
                 &sip.addresses,
                 &self.foreign_addresses(),
             ));
-            let trunks = self.trunks.status();
+            let trunks = self.trunks.monitor.status();
             // The way to one customer's PBX says nothing about this host.
             let carriers = trunks.iter().filter(|status| status.role == TrunkRole::Carrier);
             let enabled = carriers.filter(|status| status.disabled_since.is_none());

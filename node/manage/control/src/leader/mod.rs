@@ -12,7 +12,6 @@
 //! | `rejected_moves` | reports slot moves that keep being rejected |
 //! | `failures` | decides when calls must leave a dead node's addresses |
 //! | `members` | promotes learners, rebalances slots, completes removals |
-//! | `formats` | upgrades the cluster's format and records it in each data directory |
 //! | `config` | rolls back a configuration that was not confirmed |
 //! | `decks` | deletes unused rate tables |
 //! | `numbers` | discards abandoned changes to the number table |
@@ -29,7 +28,6 @@ mod config;
 mod decks;
 mod deferred_moves;
 mod failures;
-pub(crate) mod formats;
 mod members;
 mod numbers;
 pub(crate) mod recordings;
@@ -60,6 +58,7 @@ use tracing::{info, warn};
 
 use self::deferred_moves::DeferredMoves;
 use self::rejected_moves::RejectedMoves;
+use crate::health::status::CAUGHT_UP;
 
 /// The leader's control loop.
 #[derive(Debug)]
@@ -482,6 +481,3 @@ const COLLECT_EVERY: Duration = Duration::from_secs(3);
 
 /// The failback delay of a flapping node is at most eight times the configured one.
 const MAX_FAILBACK_DOUBLINGS: u32 = 3;
-
-/// The maximum lag, in log entries, of a follower that counts as caught up.
-pub(crate) const CAUGHT_UP: u64 = 1_000;

@@ -26,7 +26,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 use tracing::warn;
 
-use crate::health::AlarmKind::RecordingDeletionFailing;
+use crate::health::rules::AlarmKind::RecordingDeletionFailing;
 
 /// The pause between two rounds of each loop.
 const ROUND: Duration = Duration::from_secs(1);

@@ -13,7 +13,7 @@ use holdline_runtime::Replica;
 use holdline_storage::tables::{DigestProgress, StateDigest};
 use tokio::time::sleep;
 
-use crate::health::replicas;
+use crate::health::rules::replicas;
 use crate::queries::GetDigest;
 
 /// Runs on every node, which exports the metric. Only the leader does the rest.

@@ -13,18 +13,18 @@ use tokio::sync::watch;
 use tracing::{info, warn};
 
 use super::hysteresis::Hysteresis;
-use crate::health::alerts::OpenAlerts;
-use crate::health::{AlarmKind, Observation};
-use crate::health_monitor::HealthMonitor;
+use crate::health::rules::alerts::OpenAlerts;
+use crate::health::rules::{AlarmKind, Observation};
+use crate::health::service::HealthMonitor;
 
-pub(super) struct Reviewer {
-    pub(super) replica: Replica,
-    pub(super) config: watch::Receiver<Arc<ActiveConfig>>,
-    pub(super) health: Arc<HealthMonitor>,
+pub(crate) struct Reviewer {
+    pub(crate) replica: Replica,
+    pub(crate) config: watch::Receiver<Arc<ActiveConfig>>,
+    pub(crate) health: Arc<HealthMonitor>,
 }
 
 impl Reviewer {
-    pub(super) async fn run(self) {
+    pub(crate) async fn run(self) {
         self.replica.clock.wait_until_set().await;
         loop {
             holdline_metrics::alarms_suppressed().set(0.0);

@@ -1,6 +1,6 @@
 //! Detects the alarm conditions that hold at one point in time.
 //!
-//! Cluster-level conditions come from [`crate::health`]. In addition, each node reports the
+//! Cluster-level conditions come from [`crate::health::rules`]. In addition, each node reports the
 //! conditions that only it can see.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,8 +18,9 @@ use super::AlarmKind::{
     self, Anomaly, ConfigMismatch, GossipUnreachable, RpcUnreachable, TrunkDown,
 };
 use super::alerts::AlertReport;
-use crate::health::{self, StallVitals, readiness};
-use crate::status::{ClusterStatus, LocalStatus, NOT_RESOLVED_YET, TrunkStatus};
+use crate::health::rules;
+use crate::health::rules::{StallVitals, readiness};
+use crate::health::status::{ClusterStatus, LocalStatus, NOT_RESOLVED_YET, TrunkStatus};
 
 /// How long a takeover or failback may take to acquire a virtual IP before that counts as a failure.
 const ACQUIRE_GRACE: Duration = Duration::from_secs(3);
@@ -125,7 +126,7 @@ impl Observation {
         let mut all = Self { found: of_health(facts).collect(), ..Self::default() };
         for member in &facts.members {
             let subject = alarm_subject(Some(member.node));
-            if member.log_lag.is_none_or(|lag| lag > health::MAX_LOG_LAG / 2) {
+            if member.log_lag.is_none_or(|lag| lag > rules::MAX_LOG_LAG / 2) {
                 all.unknown.push(AlarmKind::ReplicationLag.matcher(Some(&subject)));
             }
             if let Some(report) = reports.get(&member.node).filter(|_| !member.alive) {
@@ -286,7 +287,7 @@ impl NodeReport {
 /// Returns the health reasons that are also alarm kinds. Others, such as a drained node, raise no
 /// alarm.
 fn of_health(facts: &ClusterStatus) -> impl Iterator<Item = Finding> {
-    health::evaluate(facts).reasons.into_iter().filter_map(|reason| {
+    rules::evaluate(facts).reasons.into_iter().filter_map(|reason| {
         let Reason { code, node, detail, next_step, .. } = reason;
         Some(AlarmKind::from_name(&code)?.finding(
             &alarm_subject(node.map(NodeId)),
@@ -312,9 +313,9 @@ fn of_node(local: &LocalStatus, vitals: &NodeVitals) -> Observation {
         let until = time::format(*end);
         let problem = |verb| format!("has a certificate that {verb} at {until}: {file}");
         if *end <= vitals.now {
-            find(AlarmKind::CertificateExpired, &problem("expired"), health::RENEW);
+            find(AlarmKind::CertificateExpired, &problem("expired"), rules::RENEW);
         } else if end.since(vitals.now) < CERTIFICATE_MS {
-            find(AlarmKind::CertificateExpiring, &problem("expires"), health::RENEW);
+            find(AlarmKind::CertificateExpiring, &problem("expires"), rules::RENEW);
         }
     }
     let free_space = "enlarge the disk, or delete old CDRs with `holdline cdr purge --before DATE`; \

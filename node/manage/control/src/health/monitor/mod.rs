@@ -1,5 +1,5 @@
-//! Reads the current status of this node and of the cluster. [`crate::status`] has the types, and
-//! [`crate::health`] evaluates them.
+//! Reads the current status of this node and of the cluster. [`crate::health::status`] has the types, and
+//! [`crate::health::rules`] evaluates them.
 
 mod apply_watch;
 mod cluster;
@@ -9,6 +9,7 @@ mod load;
 mod member_changes;
 mod node;
 mod presence;
+mod trunks;
 
 pub use cluster::ClusterMonitor;
 pub(crate) use failback_watch::FailbackWatch;
@@ -16,3 +17,4 @@ pub use listeners::Listeners;
 pub use load::LoadHistory;
 pub(crate) use member_changes::MemberChanges;
 pub use node::NodeMonitor;
+pub use trunks::TrunkMonitor;

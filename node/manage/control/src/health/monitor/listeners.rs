@@ -8,7 +8,7 @@ use holdline_runtime::table::SharedTable;
 use holdline_transport::{Ports, Streams, Tls};
 use tokio::sync::watch;
 
-use crate::status::{ListenerStatus, NodeCertificate};
+use crate::health::status::{ListenerStatus, NodeCertificate};
 
 /// Reports the SIP listeners.
 #[derive(Debug)]

@@ -8,7 +8,8 @@ use holdline_config::DEFAULT_POP;
 use holdline_model::{Millis, Name, NodeRole};
 
 use super::quorum_of;
-use crate::status::{ClusterStatus, MemberStatus, RoundTrip, farthest};
+use crate::health::status::{ClusterStatus, MemberStatus};
+use crate::raft_timing::{RoundTrip, farthest};
 
 /// Returns a warning, with its fix, for each weakness in the voters' number, placement or timers.
 pub fn warnings(cluster: &ClusterStatus) -> Vec<String> {
@@ -192,7 +193,7 @@ mod tests {
     use holdline_model::NodeId;
 
     use super::*;
-    use crate::health::samples;
+    use crate::health::rules::samples;
 
     /// Returns the warnings for a cluster with one voter per letter, in the PoP of that name.
     fn advised(pops: &str) -> Vec<String> {

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use holdline_model::counted;
 use parking_lot::Mutex;
 
-use crate::status::LocalStatus;
+use crate::health::status::LocalStatus;
 
 /// The checks that fail on a healthy node while it elects a leader and takes over slots.
 const FAILOVER_CHECKS: [&str; 5] = ["leader", "lease", "failover", "slots", "sip"];
@@ -157,7 +157,7 @@ const MAX_APPLY_LAG: u64 = 10_000;
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::health::samples;
+    use crate::health::rules::samples;
 
     fn failures(change: fn(&mut LocalStatus)) -> Vec<&'static str> {
         let mut status = samples::local_status();

@@ -9,8 +9,8 @@ use holdline_api::{HealthStatus, Reason};
 use holdline_model::{CdrRange, NodeId};
 use holdline_raft::{CdrCopies, RangeCopies};
 
-use crate::health::{quorum_of, reason};
-use crate::status::ClusterStatus;
+use crate::health::rules::{quorum_of, reason};
+use crate::health::status::ClusterStatus;
 
 /// Returns the first range in a node's `gaps` that it has to fetch before `/readyz?cdrs` passes.
 ///
@@ -157,7 +157,7 @@ mod tests {
     use holdline_model::{CdrId, LostCdrs, Millis};
 
     use super::*;
-    use crate::health::samples;
+    use crate::health::rules::samples;
 
     const OLD: CdrRange =
         CdrRange { from: CdrId { index: 5, position: 0 }, to: CdrId { index: 9, position: 0 } };

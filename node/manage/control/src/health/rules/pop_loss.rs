@@ -10,7 +10,7 @@ use holdline_api::{PopLossOutcome, PopLossView};
 use holdline_model::{NodeRecord, NodeRole, counted};
 
 use super::quorum_of;
-use crate::status::{ClusterStatus, MemberStatus};
+use crate::health::status::{ClusterStatus, MemberStatus};
 
 /// Returns the effect of losing each PoP, ordered by name. A single site has nothing to predict.
 #[must_use]
@@ -113,7 +113,7 @@ mod tests {
     use holdline_model::AddressScope::{self, Cluster, Node, Pop};
 
     use super::*;
-    use crate::health::samples;
+    use crate::health::rules::samples;
 
     fn layout(pops: &str, scope: AddressScope) -> ClusterStatus {
         let mut cluster = samples::in_pops(pops);

@@ -14,10 +14,11 @@ use holdline_runtime::active_config::ActiveConfig;
 use holdline_runtime::clock::Clock;
 use holdline_stats::{Anomaly, Dimension, OTHER, Ratio, RejectedShare};
 
-use crate::health::alerts::AlertReport;
-use crate::health::{self, AlarmKind};
+use crate::health::rules;
+use crate::health::rules::AlarmKind;
+use crate::health::rules::alerts::AlertReport;
+use crate::health::status::TrunkStatus;
 use crate::services::Services;
-use crate::status::TrunkStatus;
 
 /// Tells the customers' resources from the platform's.
 #[derive(Clone, Copy)]
@@ -25,7 +26,7 @@ pub(super) struct Owners<'a>(pub(super) &'a ActiveConfig);
 
 impl<'a> Owners<'a> {
     pub(super) fn of_trunk(self, name: &str) -> Option<&'a Name> {
-        health::alerts::customer_of_trunk(&self.0.tenants, name)
+        rules::alerts::customer_of_trunk(&self.0.tenants, name)
     }
 
     pub(super) fn of_anomaly(self, anomaly: &Anomaly) -> Option<&'a Name> {
@@ -35,7 +36,7 @@ impl<'a> Owners<'a> {
     /// Returns whether an anomaly is about no trunk of a customer, not even a removed one.
     pub(super) fn is_platform_anomaly(self, anomaly: &Anomaly) -> bool {
         anomaly.subject.value(Dimension::Trunk).is_none_or(|name| {
-            name.as_str() == Target::USERS || health::alerts::is_carrier(&self.0.tenants, name)
+            name.as_str() == Target::USERS || rules::alerts::is_carrier(&self.0.tenants, name)
         })
     }
 
@@ -63,7 +64,7 @@ pub(super) fn report(
 
     let anomalies = anomalies.iter().flatten().filter_map(|anomaly| {
         let tenant = owners.of_anomaly(anomaly)?;
-        let found = health::of_anomaly(&anomaly.subject.to_string(), &anomaly.to_string());
+        let found = rules::of_anomaly(&anomaly.subject.to_string(), &anomaly.to_string());
         Some(found.of_tenant(Some(tenant)))
     });
     report.add(AlarmKind::Anomaly, anomalies.collect(), None);
@@ -95,14 +96,14 @@ fn add_trunks(report: &mut AlertReport, trunks: &[TrunkStatus], active_tenants: 
     let pop = report.pop.clone();
     let down = trunks
         .iter()
-        .filter_map(|trunk| Some(health::of_trunk(trunk, &pop)?.of_tenant(Some(&trunk.tenant))));
+        .filter_map(|trunk| Some(rules::of_trunk(trunk, &pop)?.of_tenant(Some(&trunk.tenant))));
     let probed = trunks.iter().filter(|trunk| trunk.is_probed).map(|trunk| &trunk.tenant);
     let probed = probed.collect::<BTreeSet<_>>().len();
     let tenants = active_tenants.map(|active| active.max(probed));
     report.add(AlarmKind::TrunkDown, down.collect(), tenants);
     let unregistered = trunks
         .iter()
-        .filter_map(|trunk| Some(health::of_registration(trunk)?.of_tenant(Some(&trunk.tenant))));
+        .filter_map(|trunk| Some(rules::of_registration(trunk)?.of_tenant(Some(&trunk.tenant))));
     report.add(AlarmKind::TrunkRegistrationFailed, unregistered.collect(), None);
     let recovering = trunks.iter().filter(|trunk| {
         matches!(trunk.health.as_ref().map(|health| &health.state), Some(TrunkState::Recovering(_)))
@@ -132,7 +133,7 @@ fn of_common_cause(all: &[RejectedShare], config: &AlarmsConfig) -> Option<Findi
         let config = AlarmsConfig { rejected_calls, ..config.clone() };
         let over = over_thresholds(ours.clone().cloned().collect(), &config);
         let failing: BTreeSet<_> = over.iter().map(|rejected| &rejected.mostly.tenant).collect();
-        health::alerts::of_most(AlarmKind::CallsRejected, failing.len(), tenants)
+        rules::alerts::of_most(AlarmKind::CallsRejected, failing.len(), tenants)
             .filter(|_| failing.len() as u64 >= min_tenants)
     };
     alarm(config.rejected_calls, 0).or_else(|| alarm(1, config.rejected_calls))
@@ -141,7 +142,7 @@ fn of_common_cause(all: &[RejectedShare], config: &AlarmsConfig) -> Option<Findi
 fn of_rejected(owners: Owners<'_>, rejected: &RejectedShare) -> Finding {
     let tenant = &rejected.mostly.tenant;
     let trunk = &rejected.mostly.trunk_in;
-    let found = health::of_rejected(rejected);
+    let found = rules::of_rejected(rejected);
     if trunk.as_str() == Target::USERS || owners.of_trunk(trunk) == Some(tenant) {
         return found.of_tenant(Some(tenant));
     }

@@ -1,4 +1,4 @@
-//! The status of a node and of the cluster. [`crate::health`] evaluates it.
+//! The status of a node and of the cluster. [`crate::health::rules`] evaluates it.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -15,6 +15,8 @@ use holdline_raft::{CdrCopies, FoundingProblem, Impairment};
 use holdline_routing::{TrunkHealth, TrunkState};
 use holdline_sip::locate::{LocatedServer, Location};
 use holdline_transport::CertificateInfo;
+
+use crate::raft_timing::{RoundTrip, TimerTuning, farthest};
 
 /// A node's own status, available without any I/O.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -165,64 +167,8 @@ impl ClusterStatus {
     }
 }
 
-/// The network latency that a node's election and lease timers are tuned for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct TimerTuning {
-    /// The longest round trip between voters that the timers tolerate.
-    pub fit: Duration,
-    /// Whether a restart auto-tunes the timers to the measured round trips.
-    pub adapt: bool,
-    /// `cluster.raft.lease_ms`, without the allowance for the round trip.
-    pub configured_lease: Duration,
-}
-
-impl TimerTuning {
-    /// Returns the round trip in whole milliseconds if it is too long for the timers, which causes
-    /// spurious elections.
-    #[must_use]
-    pub fn exceeded_by(&self, farthest: RoundTrip) -> Option<u64> {
-        let apart = Duration::from_micros(farthest.micros);
-        // Timers are tuned to TCP connects, but this is the time of an RPC, which includes processing.
-        let margin = if self.adapt { self.fit / 10 } else { Duration::ZERO };
-        (apart > self.fit + margin).then(|| farthest.micros.div_ceil(1_000))
-    }
-
-    /// Returns the advice for when voters are `apart_ms` apart and the timers are too short. `who`
-    /// names the nodes to restart.
-    #[must_use]
-    pub fn remedy(&self, apart_ms: u64, who: &str) -> String {
-        if self.adapt {
-            format!("restart {who}, so that the timers are auto-tuned")
-        } else {
-            format!("set cluster.round_trip_ms to {apart_ms}, or remove it, and restart {who}")
-        }
-    }
-}
-
-/// Returns the longest round trip between two voters. If the two directions differ, the shorter one
-/// is used, because the longer one includes scheduling delay.
-#[must_use]
-pub(crate) fn farthest(trips: &[RoundTrip], votes: impl Fn(NodeId) -> bool) -> Option<RoundTrip> {
-    let mut pairs: BTreeMap<(NodeId, NodeId), u64> = BTreeMap::new();
-    for trip in trips.iter().filter(|trip| votes(trip.from) && votes(trip.to)) {
-        let pair = (trip.from.min(trip.to), trip.from.max(trip.to));
-        let known = pairs.entry(pair).or_insert(trip.micros);
-        *known = trip.micros.min(*known);
-    }
-    let farthest = pairs.into_iter().max_by_key(|(_, micros)| *micros);
-    farthest.map(|((from, to), micros)| RoundTrip { from, to, micros })
-}
-
-/// A round-trip time measured by one node.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct RoundTrip {
-    /// The measuring node.
-    pub from: NodeId,
-    /// The peer.
-    pub to: NodeId,
-    /// The minimum of the recent samples, in microseconds.
-    pub micros: u64,
-}
+/// The maximum lag, in log entries, of a follower that counts as caught up.
+pub(crate) const CAUGHT_UP: u64 = 1_000;
 
 /// One member's status as seen by the reporting node.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -7,8 +7,8 @@ use holdline_model::NodeId;
 use holdline_routing::{Reachability, TrunkHealth, TrunkState, TrunkTrials};
 
 use super::*;
-use crate::health::{StallVitals, samples};
-use crate::status::{ClusterStatus, LocalStatus, LostMessages, TrunkStatus};
+use crate::health::rules::{StallVitals, samples};
+use crate::health::status::{ClusterStatus, LocalStatus, LostMessages, TrunkStatus};
 
 type Fault = fn(&mut ClusterStatus, &mut LocalStatus, &mut NodeVitals);
 
@@ -221,7 +221,7 @@ fn a_host_name_whose_first_lookup_is_pending_raises_no_alarm() {
         let report = NodeReport::new(&facts, &local, &vitals, &[trunk], &table);
         Observation::of_cluster(&facts, &[(NodeId(1), report)].into(), &table).found.len()
     };
-    assert_eq!((found(crate::status::NOT_RESOLVED_YET), found("no such name")), (0, 1));
+    assert_eq!((found(crate::health::status::NOT_RESOLVED_YET), found("no such name")), (0, 1));
 }
 
 #[test]

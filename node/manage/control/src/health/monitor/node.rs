@@ -19,9 +19,9 @@ use super::apply_watch::ApplyWatch;
 use super::failback_watch::FailbackWatch;
 use super::listeners::Listeners;
 use super::presence::Presence;
-use crate::health::cdr_copies;
-use crate::health::readiness::Readiness;
-use crate::status::LocalStatus;
+use crate::health::rules::cdr_copies;
+use crate::health::rules::readiness::Readiness;
+use crate::health::status::LocalStatus;
 
 /// Reports whether this node is running and ready.
 #[derive(Debug)]

@@ -12,9 +12,9 @@ use holdline_model::alarm::*;
 use holdline_model::{Millis, Reply};
 
 use super::hysteresis::Hysteresis;
-use crate::health::AlarmKind::*;
-use crate::health::samples::AlarmState;
-use crate::health::{AlarmKind, NodeReport, NodeVitals, Observation};
+use crate::health::rules::AlarmKind::*;
+use crate::health::rules::samples::AlarmState;
+use crate::health::rules::{AlarmKind, NodeReport, NodeVitals, Observation};
 
 const HOOK: &str = "[[alarms.receiver]]\nname = \"hook\"\nurl = \"http://127.0.0.1:9\"\n\
     secret = \"whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw\"\n";
@@ -232,7 +232,7 @@ fn the_alarms_reference_is_current() {
         AlarmTable::MAX_OF_KIND,
         AlarmTable::MAX_ACTIVE,
         AlarmTable::MAX_ALERTS_OF_KIND,
-        crate::health::alerts::AlertReport::MAX_OF_KIND,
+        crate::health::rules::alerts::AlertReport::MAX_OF_KIND,
         AlarmScope::Platform.max_events(),
         AlarmScope::Customers.max_events(),
         AlarmTable::MAX_SILENCES,

@@ -22,12 +22,13 @@ use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 use self::customers::CustomerWatch;
-use crate::health::{self, HealthVerdict, NodeReport, Observation};
-use crate::monitor::ClusterMonitor;
-use crate::queries::{GetAlarmReport, GetHealth};
-use crate::status::ClusterStatus;
+use crate::health::monitor::ClusterMonitor;
+use crate::health::queries::{GetAlarmReport, GetHealth};
+use crate::health::rules;
+use crate::health::rules::{HealthVerdict, NodeReport, Observation};
+use crate::health::status::ClusterStatus;
 
-/// Gathers what [`crate::health`] evaluates.
+/// Gathers what [`crate::health::rules`] evaluates.
 #[derive(Debug)]
 pub struct HealthMonitor {
     pub(crate) replica: Replica,
@@ -60,9 +61,9 @@ impl HealthMonitor {
         let status = self.cluster.status_without_calls();
         let has_lease = self.replica.raft.lease().is_valid(self.replica.clock.monotonic());
         Ok(if is_late && has_lease {
-            health::overdue(&status, &reports, &table)
+            rules::overdue(&status, &reports, &table)
         } else {
-            health::unconfirmed(&status, &reports, &table)
+            rules::unconfirmed(&status, &reports, &table)
         })
     }
 
@@ -92,7 +93,7 @@ impl HealthMonitor {
         let replicas = self.replicas(&status).await;
         let seen = self.observe(&status, &reports, &table).await;
         let is_leader = self.replica.raft.leadership().borrow().is_me;
-        let verdict = is_leader.then(|| health::verdict(&status, &reports, &seen, &table))?;
+        let verdict = is_leader.then(|| rules::verdict(&status, &reports, &seen, &table))?;
         Some(HealthVerdict { replicas, ..verdict })
     }
 
@@ -100,8 +101,8 @@ impl HealthMonitor {
         let checks = self.replica.singleton::<ReplicaChecks>().await.ok()?;
         let formed_at = self.replica.state.cluster()?.formed_at;
         let age_ms =
-            health::replicas::agreement_age_ms(&checks, formed_at, self.replica.clock.utc());
-        Some(health::replicas::view(&checks, if status.members.len() > 1 { age_ms } else { 0 }))
+            rules::replicas::agreement_age_ms(&checks, formed_at, self.replica.clock.utc());
+        Some(rules::replicas::view(&checks, if status.members.len() > 1 { age_ms } else { 0 }))
     }
 
     /// Collects the reports, and returns the conditions that the alarms are reviewed against.
@@ -122,7 +123,7 @@ impl HealthMonitor {
         if let Ok(checks) = self.replica.singleton::<ReplicaChecks>().await {
             let is_member = |node| status.members.iter().any(|member| member.node == node);
             let open = checks.differences.iter().filter(|difference| is_member(difference.node));
-            seen.found.extend(health::replicas::findings(open));
+            seen.found.extend(rules::replicas::findings(open));
         } else {
             seen.unknown.push(AlarmKind::ReplicasDiverged.matcher(None));
         }
@@ -152,7 +153,7 @@ impl HealthMonitor {
     async fn of_retention(&self) -> Option<Finding> {
         let retention = self.replica.state.cdr_retention();
         let clock = self.replica.clock.read();
-        let finding = health::of_retention(&retention, clock)?;
+        let finding = rules::of_retention(&retention, clock)?;
         let cutoff = retention.configured_cutoff(clock.now)?;
         let oldest = self.replica.read(move |state| state.oldest_cdrs(cutoff, None, 1, true));
         (oldest.await.ok()?.records > 0).then_some(finding)

@@ -9,12 +9,12 @@ use holdline_model::alarm::{AlarmScope, Finding};
 use holdline_model::delivery::{Queue, QueueId};
 use holdline_model::{CdrRetention, CursorKind, Millis};
 
-use crate::health::AlarmKind::{
+use crate::health::rules::AlarmKind::{
     ConsumerStalled, ReceiverFailing, SinkFailing, SinkLagging, SinkQuarantine, WebhookDeadLetters,
     WebhookEventsLost, WebhookFailing,
 };
-use crate::health::Observation;
-use crate::health::cdr_copies::LOAD_CDRS;
+use crate::health::rules::Observation;
+use crate::health::rules::cdr_copies::LOAD_CDRS;
 
 /// Adds the receivers and sinks whose last attempt failed.
 pub(super) fn observe_feeds(

@@ -8,7 +8,7 @@ use holdline_model::Millis;
 use holdline_raft::{ChangeError, ChangedMembership, MemberChange};
 use parking_lot::Mutex;
 
-use crate::status::MemberChangeStatus;
+use crate::health::status::MemberChangeStatus;
 
 /// The most recent membership changes, shared between clones.
 #[derive(Clone, Debug, Default)]

@@ -11,10 +11,10 @@ use tokio::sync::watch;
 use super::member_changes::MemberChanges;
 use super::presence::Presence;
 use crate::drain::{CallsAtAddress, calls_at_address};
-use crate::leader::{self, formats};
+use crate::formats;
+use crate::health::status::{CAUGHT_UP, ClusterStatus, MemberStatus};
 use crate::raft_timing::RaftTiming;
 use crate::round_trips;
-use crate::status::{ClusterStatus, MemberStatus};
 
 /// Reports the cluster as this node sees it.
 #[derive(Debug)]
@@ -128,7 +128,7 @@ impl ClusterMonitor {
         let is_caught_up = if node == self.replica.node {
             self.replica.raft.lease().is_safe()
         } else if status.role == Role::Leader {
-            status.lag.get(&node).is_some_and(|lag| *lag <= leader::CAUGHT_UP)
+            status.lag.get(&node).is_some_and(|lag| *lag <= CAUGHT_UP)
         } else {
             presence.view.live.get(&node).is_some_and(|member| member.status.load.safe)
         };

@@ -16,29 +16,28 @@ use holdline_transport::Tls;
 use tokio::sync::watch;
 
 use super::customers::{self, Owners};
-use crate::health::stalls::{self, Throttling};
-use crate::health::{AlarmKind, NodeReport, NodeVitals, StallVitals};
-use crate::monitor::{ClusterMonitor, Listeners, NodeMonitor};
+use crate::health::monitor::{ClusterMonitor, Listeners, NodeMonitor, TrunkMonitor};
+use crate::health::rules::stalls::{self, Throttling};
+use crate::health::rules::{AlarmKind, NodeReport, NodeVitals, StallVitals};
 use crate::services::Services;
-use crate::trunks::Trunks;
 
 /// Checks the conditions that only this node can see.
-pub(super) struct Reporter {
-    pub(super) replica: Replica,
+pub(crate) struct Reporter {
+    pub(crate) replica: Replica,
     /// Most of them have a condition of their own.
-    pub(super) services: Services,
-    pub(super) switch: Arc<dyn SwitchHandle>,
-    pub(super) node: Arc<NodeMonitor>,
-    pub(super) cluster: Arc<ClusterMonitor>,
-    pub(super) trunks: Arc<Trunks>,
-    pub(super) listeners: Arc<Listeners>,
+    pub(crate) services: Services,
+    pub(crate) switch: Arc<dyn SwitchHandle>,
+    pub(crate) node: Arc<NodeMonitor>,
+    pub(crate) cluster: Arc<ClusterMonitor>,
+    pub(crate) trunks: Arc<TrunkMonitor>,
+    pub(crate) listeners: Arc<Listeners>,
     /// The certificates in use other than those for SIP.
-    pub(super) certificates: Vec<(PathBuf, Tls)>,
-    pub(super) watches_stalls: bool,
+    pub(crate) certificates: Vec<(PathBuf, Tls)>,
+    pub(crate) watches_stalls: bool,
 }
 
 impl Reporter {
-    pub(super) async fn run(self, publish: watch::Sender<Option<NodeReport>>) {
+    pub(crate) async fn run(self, publish: watch::Sender<Option<NodeReport>>) {
         let Replica { raft, clock, .. } = &self.replica;
         clock.wait_until_set().await;
         let mut before_ms = clock.elapsed_ms();

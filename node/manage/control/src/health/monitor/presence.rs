@@ -13,7 +13,7 @@ use holdline_raft::{Contacts, Impairment, Liveness};
 use holdline_runtime::Replica;
 use tokio::sync::watch;
 
-use crate::status::LostMessages;
+use crate::health::status::LostMessages;
 
 /// This node's evidence that the other nodes are alive.
 #[derive(Clone, Debug)]

@@ -14,7 +14,7 @@ use holdline_model::{NodeId, mutant};
 
 use super::{AlarmKind, NodeReport, Observation};
 use super::{HealthVerdict, evaluate, reason};
-use crate::status::{ClusterStatus, MemberStatus};
+use crate::health::status::{ClusterStatus, MemberStatus};
 
 /// Returns the leader's verdict. `seen` is its observation of `cluster` and `reports`.
 #[must_use]
@@ -207,9 +207,9 @@ mod tests {
     use holdline_model::alarm::{AlarmCommand, AlarmReview, OperatorNote, Silence};
 
     use super::*;
-    use crate::health::NodeVitals;
-    use crate::health::samples::{self, AlarmState};
-    use crate::status::LocalStatus;
+    use crate::health::rules::NodeVitals;
+    use crate::health::rules::samples::{self, AlarmState};
+    use crate::health::status::LocalStatus;
 
     struct Scene {
         cluster: ClusterStatus,
@@ -411,7 +411,7 @@ mod tests {
         };
         assert_eq!(down(&scene), "node 3 is running, but is not renewing its lease");
         scene.nodes.remove(&NodeId(3));
-        scene.cluster.members[2].lost = Some(crate::status::LostMessages::Gossip);
+        scene.cluster.members[2].lost = Some(crate::health::status::LostMessages::Gossip);
         assert_eq!(down(&scene), "node 3 is down, or unreachable from node 1");
         assert_eq!(scene.summary(), "red 0 takeover_stalled node_down quorum_at_risk");
     }

@@ -15,13 +15,14 @@ use holdline_model::{Aor, ClockReading, Millis, Name, NodeRole};
 use holdline_storage::{StateError, StateReader};
 
 use super::{HealthMonitor, REPORT_WITHIN, delivery};
-use crate::health::AlarmKind::{
+use crate::health::queries::GetAlertReport;
+use crate::health::rules;
+use crate::health::rules::AlarmKind::{
     RecordingCatalogFull, RecordingQuotaReached, TenantUnusable, WebhookDeadLetters,
     WebhookEventsLost, WebhookFailing,
 };
-use crate::health::alerts::{self, OpenAlerts};
-use crate::health::{self, Observation, fraud};
-use crate::queries::GetAlertReport;
+use crate::health::rules::alerts::{self, OpenAlerts};
+use crate::health::rules::{Observation, fraud};
 
 /// What the leader remembers between two looks at the customers.
 #[derive(Debug, Default)]
@@ -159,7 +160,7 @@ fn of_state(
         let Some((last, _)) = page.last() else { break };
         after = Some(last.clone());
         for (tenant, account) in &page {
-            found.extend(health::of_account(tenant, account, clock.utc()));
+            found.extend(rules::of_account(tenant, account, clock.utc()));
         }
     }
     for (_, FullTenant(tenant)) in state.scan_keyed::<FullTenant>(&[], MAX_FULL_TENANTS)? {

@@ -11,10 +11,9 @@ use holdline_model::{
     Reply, Roster, State as _, Transport,
 };
 
-use crate::health::alerts::OpenAlerts;
-use crate::status::{
-    ClusterStatus, LocalStatus, MemberStatus, RoundTrip, TimerTuning, TrunkStatus,
-};
+use crate::health::rules::alerts::OpenAlerts;
+use crate::health::status::{ClusterStatus, LocalStatus, MemberStatus, TrunkStatus};
+use crate::raft_timing::{RoundTrip, TimerTuning};
 
 /// 2026-11-23T00:00:00Z.
 pub(crate) const START: Millis = Millis(1_795_392_000_000);

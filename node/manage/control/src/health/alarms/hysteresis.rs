@@ -10,8 +10,8 @@ use holdline_config::AlarmsConfig;
 use holdline_model::Millis;
 use holdline_model::alarm::{AlarmKey, AlarmReview, AlarmTable};
 
-use crate::health::alerts::OpenAlerts;
-use crate::health::{AlarmKind, Observation};
+use crate::health::rules::alerts::OpenAlerts;
+use crate::health::rules::{AlarmKind, Observation};
 
 /// Tracks how long the observations have differed from the committed alarms.
 #[derive(Clone, Debug, Default)]
