@@ -31,6 +31,7 @@ mod payload;
 pub mod persistent;
 mod rates;
 pub mod recording;
+mod retry;
 mod time;
 pub mod tokens;
 
@@ -49,4 +50,5 @@ pub use money::{Currency, InvalidCurrency, InvalidMoney, InvalidPrice, Money, Pr
 pub use name::Name;
 pub use node_address::{InvalidNodeAddress, NodeAddress};
 pub use rates::{InvalidRatesId, RateTerms, RatesId};
+pub use retry::{Backoff, CircuitBreaker};
 pub use time::{ClockReading, Millis, UtcOffset};

@@ -15,6 +15,7 @@ use holdline_model::{CallId, mutant};
 use holdline_runtime::switch_handle::{CallRequest, SwitchHandle};
 use holdline_runtime::table::SharedTable;
 use holdline_runtime::{Replica, ReplicaError};
+use holdline_types::Backoff;
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 
@@ -103,14 +104,14 @@ impl Calls {
             sleep(RETRY_INTERVAL).await;
         }
         // The stored key has the last word: the admission may have been that of another request.
-        let mut pause = APPLY_POLL;
+        let mut polls = 0_u32;
         loop {
             match self.placed(key).await? {
                 Some(stored) => return Ok(stored),
                 None if outcome.is_err() => return Ok(outcome),
-                None => sleep(pause).await,
+                None => polls = polls.saturating_add(1),
             }
-            pause = RETRY_INTERVAL.min(pause * 2);
+            sleep(APPLY_POLLS.delay(polls)).await;
         }
     }
 
@@ -153,5 +154,5 @@ const CATCH_UP: Duration = Duration::from_secs(1);
 /// How long the owner waits for a commit. It is less than the timeout of a query.
 const COMMIT_WAIT: Duration = Duration::from_millis(2_500);
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
-/// The first interval between checks for whether an admission has been applied.
-const APPLY_POLL: Duration = Duration::from_millis(1);
+/// The intervals between checks for whether an admission has been applied.
+const APPLY_POLLS: Backoff = Backoff::new(Duration::from_millis(1), RETRY_INTERVAL);

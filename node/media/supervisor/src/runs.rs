@@ -3,6 +3,7 @@
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use holdline_types::Backoff;
 use tokio::sync::mpsc;
 use tokio::sync::mpsc::error::TrySendError;
 use tokio::time::Instant;
@@ -83,7 +84,7 @@ impl<C, E> Runs<C, E> {
 fn restart_delay(crashes: u32) -> Duration {
     match crashes.checked_sub(IMMEDIATE_RESTARTS + 1) {
         None => Duration::ZERO,
-        Some(excess) => (RESTART_DELAY * (1 << excess.min(8))).min(MAX_RESTART_DELAY),
+        Some(excess) => Backoff::new(RESTART_DELAY, MAX_RESTART_DELAY).delay(excess + 1),
     }
 }
 

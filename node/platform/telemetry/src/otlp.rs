@@ -6,6 +6,7 @@
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use holdline_types::Backoff;
 use serde_json::{Value, json};
 use tracing::Level;
 use ureq::Agent;
@@ -46,7 +47,7 @@ fn export(url: &str, resource: &Value, queued: &Receiver<LogRecord>) {
         let logs = json!([{ "scope": { "name": "holdline" }, "logRecords": records }]);
         let body =
             json!({ "resourceLogs": [{ "resource": resource, "scopeLogs": logs }] }).to_string();
-        let mut pause = Duration::from_secs(1);
+        let mut failures = 0_u32;
         loop {
             let Err(error) = agent.post(url).content_type("application/json").send(&body) else {
                 is_failing = false;
@@ -62,8 +63,8 @@ fn export(url: &str, resource: &Value, queued: &Receiver<LogRecord>) {
                 dropped(records.len());
                 break;
             }
-            std::thread::sleep(pause);
-            pause = (pause * 2).min(MAX_PAUSE);
+            failures = failures.saturating_add(1);
+            std::thread::sleep(Backoff::new(Duration::from_secs(1), MAX_PAUSE).delay(failures));
         }
     }
 }

@@ -7,7 +7,6 @@
 //! | `webhooks` | the feed of events for each webhook, and for each tenant's status callbacks |
 //! | [`receivers`] | the feed of alarm notifications |
 //! | `outbox` | the loop that runs every feed, on the leader only |
-//! | `retry` | the retry policy and the circuit breaker |
 //! | `cursors` | how far each sink and consumer has read the CDRs |
 //! | `queues` | the pending events and dead letters of webhooks and status callbacks |
 //! | `files` | the CA certificates and signing keys that a destination names |
@@ -20,7 +19,6 @@ mod files;
 mod outbox;
 mod queues;
 pub mod receivers;
-mod retry;
 mod sinks;
 mod webhooks;
 

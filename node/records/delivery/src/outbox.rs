@@ -19,14 +19,13 @@ use holdline_model::Name;
 use holdline_raft::RaftHandle;
 use holdline_runtime::active_config::ActiveConfig;
 use holdline_runtime::{Replica, ReplicaError};
+use holdline_types::{Backoff, CircuitBreaker};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::task::AbortOnDropHandle;
 use tracing::{debug, info, warn};
-
-use crate::retry::{CircuitBreaker, RetryPolicy};
 
 /// The records that one destination is owed, and the means to deliver them.
 #[async_trait]
@@ -274,7 +273,7 @@ pub(crate) async fn deliver(
                 report(error);
                 let first_delay = feed.period();
                 let max_delay = first_delay * MAX_BACKOFF_PERIODS;
-                breaker.record_failure(RetryPolicy { first_delay, max_delay }, Instant::now());
+                breaker.record_failure(Backoff { first_delay, max_delay }, Instant::now());
             }
         }
     }

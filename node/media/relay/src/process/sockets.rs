@@ -4,6 +4,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
+use holdline_types::Backoff;
 use mio::net::UdpSocket;
 use mio::{Interest, Registry, Token};
 use nix::libc::{self, c_int};
@@ -15,8 +16,7 @@ use super::batch::Outgoing;
 use super::sandbox::Allowed;
 use crate::table::Table;
 
-const FIRST_RETRY: Duration = Duration::from_millis(5);
-const LAST_RETRY: Duration = Duration::from_millis(100);
+const RETRIES: Backoff = Backoff::new(Duration::from_millis(5), Duration::from_millis(100));
 /// The traffic class of DSCP EF (RFC 3246).
 const EXPEDITED: u32 = 46 << 2;
 /// Lower tokens belong to the node and the link.
@@ -56,7 +56,7 @@ pub(super) struct Bound {
 #[derive(Debug)]
 struct Unbound {
     is_audio: bool,
-    delay: Duration,
+    failures: u32,
     due: Instant,
 }
 
@@ -114,10 +114,10 @@ impl Sockets {
     }
 
     pub(super) fn bind(&mut self, now: Instant, address: SocketAddr, is_audio: bool) {
-        self.attempt(now, address, is_audio, FIRST_RETRY);
+        self.attempt(now, address, is_audio, 0);
     }
 
-    fn attempt(&mut self, now: Instant, address: SocketAddr, is_audio: bool, delay: Duration) {
+    fn attempt(&mut self, now: Instant, address: SocketAddr, is_audio: bool, failures: u32) {
         let token = Token(self.next_token);
         let opened = open(address, is_audio).and_then(|mut socket| {
             self.registry.register(&mut socket, token, Interest::READABLE).map(|()| socket)
@@ -128,8 +128,9 @@ impl Sockets {
             let backlog = Backlog::default();
             self.bound.insert(token, Bound { socket, address, is_listed: false, backlog });
         } else {
-            let due = now + delay;
-            self.unbound.insert(address, Unbound { is_audio, delay, due });
+            let failures = failures.saturating_add(1);
+            let due = now + RETRIES.delay(failures);
+            self.unbound.insert(address, Unbound { is_audio, failures, due });
             self.retry_at = Some(self.retry_at.map_or(due, |at| at.min(due)));
         }
     }
@@ -141,7 +142,7 @@ impl Sockets {
         let due: Vec<_> = self.unbound.extract_if(|_, unbound| unbound.due <= now).collect();
         self.retry_at = self.unbound.values().map(|unbound| unbound.due).min();
         for (address, unbound) in due {
-            self.attempt(now, address, unbound.is_audio, (unbound.delay * 2).min(LAST_RETRY));
+            self.attempt(now, address, unbound.is_audio, unbound.failures);
         }
     }
 

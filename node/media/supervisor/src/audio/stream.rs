@@ -21,6 +21,7 @@ use holdline_model::program::{Endpoint, HttpMethod};
 use holdline_runtime::active_config::ActiveConfig;
 use holdline_runtime::auth_tokens::AuthTokens;
 use holdline_twiml::twilio;
+use holdline_types::Backoff;
 use rustls::pki_types::ServerName;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
@@ -74,7 +75,7 @@ impl Connector {
         urls: Vec<String>,
     ) -> Result<(Socket, String), String> {
         let began = Instant::now();
-        let mut delay = FIRST_RETRY_AFTER;
+        let mut failures = 0;
         let mut cause = String::new();
         loop {
             for url in &urls {
@@ -84,11 +85,12 @@ impl Connector {
                     Err(_) => format!("no response within {CONNECT_TIMEOUT:?}"),
                 };
             }
+            failures += 1;
+            let delay = Backoff::new(FIRST_RETRY_AFTER, Duration::MAX).delay(failures);
             if began.elapsed() + delay > RETRY_FOR {
                 return Err(cause);
             }
             sleep(delay).await;
-            delay *= 2;
         }
     }
 

@@ -11,6 +11,7 @@ use std::sync::Arc;
 use holdline_metrics::Counter;
 use holdline_model::{NodeAddress, NodeId};
 use holdline_rpc::{Connect, RpcCredentials};
+use holdline_types::Backoff;
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, timeout};
@@ -206,9 +207,9 @@ impl PeerStream {
     }
 
     async fn pause_after(&mut self, status: &Status, peer: &mut watch::Receiver<ForwardPeer>) {
-        let factor = 1u32 << self.failures.min(16);
-        let pause = self.channels.options.retry_pause.saturating_mul(factor);
-        let pause = pause.min(self.channels.options.retry_pause_max);
+        let options = &self.channels.options;
+        let backoff = Backoff::new(options.retry_pause, options.retry_pause_max);
+        let pause = backoff.delay(self.failures.saturating_add(1));
         // Warn about the first failure only. Later ones are logged at debug level.
         if self.failures == 0 {
             warn!(

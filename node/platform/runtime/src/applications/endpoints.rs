@@ -4,9 +4,11 @@
 //! and any response other than a 5xx closes it. An endpoint that is no longer requested is forgotten.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use holdline_model::access::{AccessRole, Holder, Usage};
 use holdline_model::{Millis, Name};
+use holdline_types::{Backoff, CircuitBreaker};
 
 use super::Failure;
 
@@ -44,7 +46,7 @@ impl EndpointUse<'_> {
 pub(super) struct Endpoints {
     requests: Usage,
     /// The endpoints whose last request has failed, by tenant and address.
-    tenants: BTreeMap<Name, BTreeMap<String, Breaker>>,
+    tenants: BTreeMap<Name, BTreeMap<String, FailingEndpoint>>,
     /// When each recently active tenant last completed a request.
     requested_at: BTreeMap<Name, Millis>,
 }
@@ -58,14 +60,14 @@ pub struct FailingApplications {
     pub active_tenants: usize,
 }
 
-#[derive(Debug, Default)]
-struct Breaker {
-    /// The number of consecutive failures, and how many of the last were outages.
+#[derive(Debug)]
+struct FailingEndpoint {
+    /// The number of consecutive failures.
     failures: u32,
-    outages: u32,
+    /// It counts only those that are outages.
+    breaker: CircuitBreaker<Millis>,
     failed_at: Millis,
     outcome: &'static str,
-    trial_at: Millis,
     application: Option<Name>,
 }
 
@@ -73,8 +75,8 @@ impl Endpoints {
     /// Counts a request as in progress, or returns why it must not be sent.
     pub(super) fn begin(&mut self, now: Millis, to: &EndpointUse<'_>) -> Result<(), Failure> {
         let failing = self.tenants.entry(to.tenant.clone()).or_default();
-        let open = failing.get_mut(to.address).filter(|endpoint| endpoint.outages >= MIN_FAILURES);
-        if open.as_ref().is_some_and(|endpoint| now < endpoint.trial_at) {
+        let breaker = failing.get_mut(to.address).map(|endpoint| &mut endpoint.breaker);
+        if breaker.as_ref().and_then(|breaker| breaker.probe_at()).is_some_and(|at| now < at) {
             return Err(Failure::BreakerOpen);
         }
         // `Usage` opens half of a pool to tenants, and this pool has no other clients.
@@ -82,8 +84,8 @@ impl Endpoints {
         if self.requests.check(&holder, 2 * MAX_REQUESTS).is_err() {
             return Err(Failure::Overloaded);
         }
-        if let Some(breaker) = open {
-            breaker.trial_at = now.plus_ms(TRIAL_INTERVAL_MS);
+        if let Some(breaker) = breaker {
+            breaker.postpone(now.plus_ms(TRIAL_INTERVAL_MS));
         }
         self.requests.add(&holder);
         Ok(())
@@ -99,22 +101,29 @@ impl Endpoints {
         self.requests.remove(&to.holder());
         self.requested_at.insert(to.tenant.clone(), now);
         let failing = self.tenants.entry(to.tenant.clone()).or_default();
-        let before = failing.remove(to.address).unwrap_or_default();
-        let Some(failure) = failure else { return before.failures >= MIN_FAILURES };
+        let (failures, mut breaker, application) = match failing.remove(to.address) {
+            Some(before) => (before.failures, before.breaker, before.application),
+            None => (0, CircuitBreaker::new(MIN_FAILURES), None),
+        };
+        let Some(failure) = failure else { return failures >= MIN_FAILURES };
         if failing.len() >= MAX_FAILING {
             let oldest = failing.iter().min_by_key(|(_, endpoint)| endpoint.failed_at);
             let oldest = oldest.map(|(address, _)| address.clone()).unwrap_or_default();
             failing.remove(&oldest);
         }
-        let breaker = Breaker {
-            failures: before.failures.saturating_add(1),
-            outages: if failure.is_outage() { before.outages.saturating_add(1) } else { 0 },
+        let interval = Duration::from_millis(TRIAL_INTERVAL_MS);
+        match failure.is_outage() {
+            true => breaker.record_failure(Backoff::new(interval, interval), now),
+            false => breaker.record_success(),
+        }
+        let endpoint = FailingEndpoint {
+            failures: failures.saturating_add(1),
+            breaker,
             failed_at: now,
             outcome: failure.outcome(),
-            trial_at: now.plus_ms(TRIAL_INTERVAL_MS),
-            application: to.application.cloned().or(before.application),
+            application: to.application.cloned().or(application),
         };
-        failing.insert(to.address.to_owned(), breaker);
+        failing.insert(to.address.to_owned(), endpoint);
         false
     }
 

@@ -12,6 +12,7 @@ use futures::stream::FuturesUnordered;
 use holdline_model::Name;
 use holdline_sip::locate::{LocateError, LocateRequest, Location};
 use holdline_transport::dns::Locator;
+use holdline_types::Backoff;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
@@ -141,7 +142,7 @@ impl RowHosts {
             ttl.clamp(MIN_REFRESH, MAX_REFRESH)
         } else {
             known.failures = known.failures.saturating_add(1);
-            FIRST_RETRY.saturating_mul(2_u32.saturating_pow(known.failures - 1)).min(MAX_RETRY)
+            Backoff::new(FIRST_RETRY, MAX_RETRY).delay(known.failures)
         };
         self.due.insert((now + wait, host));
     }

@@ -12,6 +12,7 @@ use std::time::Duration;
 use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::stream::{BoxStream, FuturesUnordered};
+use holdline_types::Backoff;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -536,9 +537,8 @@ impl HostAddress {
 
     /// Records a failure and returns the delay until the next attempt.
     fn failed(&mut self, options: &VirtualIpOptions, now: Instant) -> Duration {
-        let factor = 1u32 << self.failures.min(16);
-        let delay = options.retry_delay.saturating_mul(factor).min(options.max_retry_delay);
         self.failures = self.failures.saturating_add(1);
+        let delay = Backoff::new(options.retry_delay, options.max_retry_delay).delay(self.failures);
         self.next_try = now + delay;
         delay
     }

@@ -14,9 +14,8 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::time::Duration;
 
+use holdline_types::{Backoff, CircuitBreaker};
 use tokio::time::Instant;
-
-use crate::retry::{CircuitBreaker, RetryPolicy};
 
 /// The deliveries of one queue that have been neither accepted nor given up.
 #[derive(Debug, Default)]
@@ -81,7 +80,7 @@ struct Group {
 #[derive(Debug)]
 struct Lane {
     in_flight: usize,
-    breaker: CircuitBreaker,
+    breaker: CircuitBreaker<Instant>,
 }
 
 impl Default for Lane {
@@ -239,10 +238,10 @@ const SHARED_GROUPS: u64 = 64;
 
 /// After this many consecutive failures, a group gets one request at a time until one succeeds.
 const OPEN_AFTER: u32 = 8;
-const PROBES: RetryPolicy =
-    RetryPolicy { first_delay: Duration::from_secs(1), max_delay: Duration::from_secs(1) };
+const PROBES: Backoff =
+    Backoff { first_delay: Duration::from_secs(1), max_delay: Duration::from_secs(1) };
 const MIN_PROBE_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The retries of one subject.
-const RETRIES: RetryPolicy =
-    RetryPolicy { first_delay: Duration::from_secs(1), max_delay: Duration::from_secs(300) };
+const RETRIES: Backoff =
+    Backoff { first_delay: Duration::from_secs(1), max_delay: Duration::from_secs(300) };
