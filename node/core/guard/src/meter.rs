@@ -44,12 +44,18 @@ pub struct Meter {
 impl Meter {
     /// Admits one event if the rate allows it at `now_ns`.
     pub const fn take(&mut self, now_ns: u64, rate: MeterRate) -> bool {
-        let due_ns = if self.due_ns > now_ns { self.due_ns } else { now_ns };
-        if due_ns - now_ns > rate.ahead_ns {
+        if self.wait_ns(now_ns, rate) > 0 {
             return false;
         }
+        let due_ns = if self.due_ns > now_ns { self.due_ns } else { now_ns };
         self.due_ns = due_ns.saturating_add(rate.period_ns);
         true
+    }
+
+    /// Returns how long the next event has to wait.
+    #[must_use]
+    pub const fn wait_ns(&self, now_ns: u64, rate: MeterRate) -> u64 {
+        self.due_ns.saturating_sub(now_ns).saturating_sub(rate.ahead_ns)
     }
 
     /// Returns true if the full burst is available, as in a new meter.

@@ -3,6 +3,7 @@
 
 use std::collections::HashMap;
 
+use holdline_guard::{Meter, MeterRate};
 use holdline_model::{Millis, Name};
 
 use crate::error::ClusterApiError;
@@ -13,27 +14,27 @@ const BURST: u64 = 30;
 /// The sustained rate of these requests.
 const PER_MINUTE: u64 = 10;
 
-const INTERVAL_MS: u64 = 60_000 / PER_MINUTE;
+const RATE: MeterRate = MeterRate::per_minute(PER_MINUTE as u32, BURST as u32);
 
-/// The time at which each tenant has its whole burst again. A tenant that has it needs no entry.
+/// A tenant that has its whole burst needs no entry.
 #[derive(Debug, Default)]
-pub(crate) struct Pace(HashMap<Name, Millis>);
+pub(crate) struct Pace(HashMap<Name, Meter>);
 
 impl Pace {
     /// Counts a request, unless it exceeds the limit.
     pub(super) fn admit(&mut self, tenant: &Name, now: Millis) -> Result<(), ClusterApiError> {
-        self.0.retain(|_, restored_at| *restored_at > now);
-        let restored_at = self.0.entry(tenant.clone()).or_insert(now);
-        let wait_ms = restored_at.since(now).saturating_sub((BURST - 1) * INTERVAL_MS);
-        if wait_ms > 0 {
-            let wait_s = u32::try_from(wait_ms.div_ceil(1_000)).unwrap_or(u32::MAX);
+        let now_ns = now.0.saturating_mul(1_000_000);
+        self.0.retain(|_, meter| !meter.is_idle(now_ns));
+        let meter = self.0.entry(tenant.clone()).or_default();
+        if !meter.take(now_ns, RATE) {
+            let wait_s = meter.wait_ns(now_ns, RATE).div_ceil(1_000_000_000);
+            let wait_s = u32::try_from(wait_s).unwrap_or(u32::MAX);
             return Err(ClusterApiError::TooManyChanges {
                 burst: BURST,
                 per_minute: PER_MINUTE,
                 wait_s,
             });
         }
-        *restored_at = restored_at.plus_ms(INTERVAL_MS);
         Ok(())
     }
 }
