@@ -16,7 +16,7 @@ use holdline_model::{
     StandaloneChange, StandaloneCommand, StandaloneRecord, State as _, Subscription,
     SubscriptionBounds, SubscriptionState, UserRecord,
 };
-use holdline_protect::ban_sync::BanEvent;
+use holdline_protect::BanEvent;
 use holdline_storage::MemoryEngine;
 use parking_lot::Mutex;
 use sha2::{Digest as _, Sha256};

@@ -44,11 +44,14 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use tracing::warn;
 
+use self::sessions::anchor_of;
+
 pub use audio::{AudioHealth, AudioLink, AudioTools, ClusterHandles, Recorder, SoundFile};
 pub use child::ChildRelay;
 pub use health::{MediaHealth, MediaStatus};
 pub use live_nodes::live_nodes;
 pub use runs::WorkerLink;
+pub use workers::RelayLink;
 
 use holdline_runtime::NodeRuntime;
 use holdline_runtime::active_config::ActiveConfig;
@@ -74,9 +77,6 @@ pub trait Relay: AudioTools {
     /// Fails if the relay cannot be started. The caller retries.
     fn connect(&self, runtime: &NodeRuntime, worker: usize) -> io::Result<RelayLink>;
 }
-
-/// The channels to one run of a worker of the relay.
-pub type RelayLink = WorkerLink<ToRelay, FromRelay>;
 
 /// The relay of a node, and the keys and ports that its calls use.
 #[derive(Clone, Debug)]
@@ -423,10 +423,6 @@ fn relayed_calls(state: &StateReader, slot: SlotId) -> Result<Vec<CallId>, State
         ControlFlow::Continue(())
     })?;
     Ok(calls)
-}
-
-fn anchor_of(record: &CallRecord) -> Option<SocketAddr> {
-    record.media.as_ref().filter(|_| record.end.is_none()).map(|media| media.anchor)
 }
 
 /// The number of changed calls, and of resumed calls, that are read in one step.

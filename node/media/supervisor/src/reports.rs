@@ -148,7 +148,8 @@ const fn subject(report: &MediaReport) -> Option<Subject> {
 fn still_held(state: &StateReader, me: NodeId, mut reports: Vec<MediaReport>) -> Vec<MediaReport> {
     let held = SlotTable::new(&state.slots(), &state.nodes()).addresses_of(me);
     reports.retain(|report| {
-        let anchor = state.call(report.call).ok().flatten().as_ref().and_then(super::anchor_of);
+        let anchor =
+            state.call(report.call).ok().flatten().as_ref().and_then(super::sessions::anchor_of);
         anchor.is_some_and(|anchor| held.contains(&anchor))
     });
     reports

@@ -7,9 +7,13 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::{IpAddr, SocketAddr};
 
 use holdline_model::media::{MediaState, Session};
-use holdline_model::{CallId, Millis, SlotId};
+use holdline_model::{CallId, CallRecord, Millis, SlotId};
 use holdline_relay::protocol::ToRelay;
 use tokio::time::Instant;
+
+pub(crate) fn anchor_of(record: &CallRecord) -> Option<SocketAddr> {
+    record.media.as_ref().filter(|_| record.end.is_none()).map(|media| media.anchor)
+}
 
 /// An active relayed call.
 #[derive(Debug)]

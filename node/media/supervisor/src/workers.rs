@@ -18,7 +18,10 @@ use tokio::time::Instant;
 use tracing::error;
 
 use super::runs::Runs;
-use super::{MediaHealth, RelayLink};
+use super::{MediaHealth, WorkerLink};
+
+/// The channels to one run of a worker of the relay.
+pub type RelayLink = WorkerLink<ToRelay, FromRelay>;
 
 /// Starts a run of the worker with an index.
 pub(crate) type Connect = Box<dyn Fn(usize) -> io::Result<RelayLink> + Send + Sync>;

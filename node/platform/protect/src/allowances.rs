@@ -16,12 +16,10 @@ use holdline_guard::{
 };
 use holdline_limit::{LimitPlan, LimitTable};
 use holdline_model::Name;
-use holdline_model::limit::{Allowance, Allowed, ApiRate, LimitRequest, Throttled, Tokens};
+use holdline_model::limit::{Allowed, ApiRate, LimitRequest, Throttled, Tokens};
 use holdline_runtime::clock::Clock;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
-
-use super::Protection;
 
 /// The leased tokens of this node.
 #[derive(Debug)]
@@ -203,12 +201,6 @@ impl Allowances {
             };
         }
         Allowed::Pass
-    }
-}
-
-impl Allowance for Protection {
-    fn take(&self, request: &LimitRequest<'_>, again: bool) -> Allowed {
-        self.allowances.take(request, again)
     }
 }
 

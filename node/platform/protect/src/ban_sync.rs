@@ -17,23 +17,7 @@ use holdline_model::{Cidr, Millis};
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 
-use super::Protection;
-
-/// An input to the ban task.
-#[derive(Debug)]
-pub enum BanEvent {
-    /// A source has exceeded its rate limit often enough to be banned.
-    Offender { source: IpAddr, cause: SourceLimitCause },
-    /// An operator bans a CIDR prefix.
-    Add {
-        block: Cidr,
-        until: Millis,
-        scope: BanScope,
-        reply: oneshot::Sender<Result<Ban, BanError>>,
-    },
-    /// An operator lifts a ban.
-    Remove { block: Cidr, reply: oneshot::Sender<Result<Ban, BanError>> },
-}
+use super::{BanEvent, Protection};
 
 /// Runs until `stop` is cancelled. `committed` reads the replicated state.
 pub(crate) async fn run(

@@ -48,7 +48,6 @@ use std::time::Duration;
 
 use allowances::Allowances;
 use arc_swap::ArcSwap;
-use ban_sync::BanEvent;
 use emergency::{Bypass, EmergencyLimiter, RegisteredSources};
 use heavy_tenants::HeavyTenants;
 use holdline_config::{EmergencyRates, ProtectionConfig};
@@ -56,6 +55,7 @@ use holdline_guard::{
     AdmissionGate, Bans, CidrSet, GateClosed, HashSeed, Meter, MeterRate, MinDelays, OfferedLoad,
     OverloadState, ShardDelay, SourceVerdict, TenantQuotas,
 };
+use holdline_model::limit::{Allowance, Allowed, LimitRequest};
 use holdline_model::{IdentifierKey, Name, NodeId};
 use holdline_routing::Routing;
 use holdline_runtime::active_config::ActiveConfig;
@@ -131,6 +131,28 @@ pub enum Triage {
     Drop,
     /// The call gets 503 with this Retry-After.
     Reject(Duration),
+}
+
+/// An input to the ban task.
+#[derive(Debug)]
+pub enum BanEvent {
+    /// A source has exceeded its rate limit often enough to be banned.
+    Offender { source: IpAddr, cause: SourceLimitCause },
+    /// An operator bans a CIDR prefix.
+    Add {
+        block: Cidr,
+        until: Millis,
+        scope: BanScope,
+        reply: oneshot::Sender<Result<Ban, BanError>>,
+    },
+    /// An operator lifts a ban.
+    Remove { block: Cidr, reply: oneshot::Sender<Result<Ban, BanError>> },
+}
+
+impl Allowance for Protection {
+    fn take(&self, request: &LimitRequest<'_>, again: bool) -> Allowed {
+        self.allowances.take(request, again)
+    }
 }
 
 /// What protection is doing at present.

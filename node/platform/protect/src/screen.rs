@@ -11,10 +11,9 @@ use holdline_sip::message::Message;
 use holdline_transport::Datagram;
 use parking_lot::MutexGuard;
 
-use super::ban_sync::BanEvent;
 use super::source_limiters::{ScreenedSource, SourceLimiters};
 use super::tops::SourcesGuard;
-use super::{Protection, peek};
+use super::{BanEvent, Protection, peek};
 
 /// The screen for one batch of datagrams. It reads the time and takes its locks only once.
 #[derive(Debug)]
