@@ -1,4 +1,4 @@
-//! The `:value` types of history entries, written by the runner and read by the checkers.
+//! The `value` types of history entries, written by the runner and read by the checkers.
 
 use std::net::SocketAddr;
 
@@ -9,7 +9,7 @@ use crate::history::History;
 /// The [`Run::world`] of a run whose nodes are sites.
 pub const SITES: &str = "sites";
 
-/// `:run`: the parameters of the run. It is the first entry of every history.
+/// `run`: the parameters of the run. It is the first entry of every history.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Run {
     /// The name of the system under test: `holdline` or `kamailio`.
@@ -40,7 +40,7 @@ pub struct Run {
     pub mutant: Option<String>,
 }
 
-/// `:config-write`, `:config-read`: an operation on the cluster configuration.
+/// `config-write`, `config-read`: an operation on the cluster configuration.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ConfigFact {
     /// The node that receives the request.
@@ -58,7 +58,7 @@ pub struct ConfigFact {
     pub acting: Vec<u64>,
 }
 
-/// `:inject`: the nemesis starts a fault.
+/// `inject`: the nemesis starts a fault.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Inject {
     /// The fault's sequence number in the run.
@@ -71,7 +71,7 @@ pub struct Inject {
     pub leader: Option<u64>,
 }
 
-/// `:effect`: whether a fault took effect.
+/// `effect`: whether a fault took effect.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Effect {
     /// The id from [`Inject`].
@@ -81,14 +81,14 @@ pub struct Effect {
     pub evidence: String,
 }
 
-/// `:heal`, `:healed`: the nemesis starts or finishes healing a fault.
+/// `heal`, `healed`: the nemesis starts or finishes healing a fault.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Heal {
     /// The id from [`Inject`].
     pub id: u64,
 }
 
-/// `:converged`: whether the cluster recovered fully within the time limit.
+/// `converged`: whether the cluster recovered fully within the time limit.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Converged {
     /// The id of the preceding fault; `None` at the end of the run.
@@ -100,7 +100,7 @@ pub struct Converged {
     pub missing: String,
 }
 
-/// `:aborted`: the harness could not complete the run, so the history is incomplete.
+/// `aborted`: the harness could not complete the run, so the history is incomplete.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Aborted {
     /// The step that failed, and why.
@@ -115,7 +115,7 @@ impl Aborted {
     }
 }
 
-/// `:slots`: slot ownership as reported by one node.
+/// `slots`: slot ownership as reported by one node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Slots {
     pub node: u64,
@@ -123,7 +123,7 @@ pub struct Slots {
     pub slots: Vec<(u64, u64, u64)>,
 }
 
-/// `:acting`: a sample of a node's lease and slot metrics.
+/// `acting`: a sample of a node's lease and slot metrics.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Acting {
     pub node: u64,
@@ -135,7 +135,7 @@ pub struct Acting {
     pub requested_at: u64,
 }
 
-/// `:health`: a node's verdict on the cluster's health.
+/// `health`: a node's verdict on the cluster's health.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HealthClaim {
     pub node: u64,
@@ -146,7 +146,7 @@ pub struct HealthClaim {
     pub requested_at: u64,
 }
 
-/// `:out`: for the whole of an interval, a node could not have replaced a failed one.
+/// `out`: for the whole of an interval, a node could not have replaced a failed one.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Outage {
     pub node: u64,
@@ -160,7 +160,7 @@ pub struct Outage {
     pub detection_ms: u64,
 }
 
-/// `:resources`: the resource usage of a node's process.
+/// `resources`: the resource usage of a node's process.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Resources {
     pub node: u64,
@@ -174,7 +174,7 @@ pub struct Resources {
     pub calls: u64,
 }
 
-/// `:usage`: the resources of a node and its child processes, after a round of a soak.
+/// `usage`: the resources of a node and its child processes, after a round of a soak.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Usage {
     pub node: u64,
@@ -187,7 +187,7 @@ pub struct Usage {
     pub snapshot_kib: u64,
 }
 
-/// `:final`: a node's state at the end of the run, which must be equal on all nodes.
+/// `final`: a node's state at the end of the run, which must be equal on all nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Final {
     pub node: u64,
@@ -206,7 +206,7 @@ pub struct Final {
     pub drained: Vec<u64>,
 }
 
-/// `:replicas`: the result of a replica check at the end of the run.
+/// `replicas`: the result of a replica check at the end of the run.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Replicas {
     /// Whether a check that began after the last fault found all members equal.
@@ -215,7 +215,7 @@ pub struct Replicas {
     pub detail: String,
 }
 
-/// `:cdr-page`: a page received by the CDR consumer.
+/// `cdr-page`: a page received by the CDR consumer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CdrPageFact {
     /// The node that served the page.
@@ -226,7 +226,7 @@ pub struct CdrPageFact {
     pub ids: Vec<String>,
 }
 
-/// `:call`: a call attempt. Invocation and completion carry the same value.
+/// `call`: a call attempt. Invocation and completion carry the same value.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CallFact {
     /// The called number, which identifies the call in all ledgers.
@@ -241,7 +241,7 @@ pub struct CallFact {
     pub fault_id: Option<u64>,
 }
 
-/// `:api-call`: a `POST /v1/calls` with its retries.
+/// `api-call`: a `POST /v1/calls` with its retries.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ApiCallFact {
     /// The party that is called first. It is also the idempotency key.
@@ -252,7 +252,7 @@ pub struct ApiCallFact {
     pub id: Option<String>,
 }
 
-/// `:inbound-call`: the caller calls a number that belongs to the application.
+/// `inbound-call`: the caller calls a number that belongs to the application.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct InboundCallFact {
     pub number: String,
@@ -260,7 +260,7 @@ pub struct InboundCallFact {
     pub party: String,
 }
 
-/// `:menu`: the caller calls an application, and sends it digits by INFO.
+/// `menu`: the caller calls an application, and sends it digits by INFO.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MenuFact {
     pub number: String,
@@ -268,7 +268,7 @@ pub struct MenuFact {
     pub keys: String,
 }
 
-/// `:rescue`: the server of a call was killed.
+/// `rescue`: the server of a call was killed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RescueFact {
     pub number: String,
@@ -285,7 +285,7 @@ pub const CONFERRING_TENANTS: [&str; 2] = ["red", "blue"];
 /// The tenant whose calls use the smaller features in the workload `all`.
 pub const FEATURE_TENANT: &str = "features";
 
-/// `:participant`: an answered call to a conference.
+/// `participant`: an answered call to a conference.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ParticipantFact {
     pub tenant: String,
@@ -299,7 +299,7 @@ pub struct ParticipantFact {
     pub foreign_packets: u64,
 }
 
-/// `:listed`: a conference or a recording that the API has listed to a tenant.
+/// `listed`: a conference or a recording that the API has listed to a tenant.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ListedFact {
     pub tenant: String,
@@ -315,7 +315,7 @@ pub struct ListedFact {
     pub is_final: bool,
 }
 
-/// `:access`: a tenant's request for a conference or a recording.
+/// `access`: a tenant's request for a conference or a recording.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AccessFact {
     pub tenant: String,
@@ -326,7 +326,7 @@ pub struct AccessFact {
     pub status: Option<u16>,
 }
 
-/// `:fetch`: a request that the application has received.
+/// `fetch`: a request that the application has received.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FetchFact {
     /// The `webhook-id`.
@@ -344,7 +344,7 @@ pub enum Channel {
     Stream,
 }
 
-/// `:event`: one delivery of an event.
+/// `event`: one delivery of an event.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EventFact {
     pub channel: Channel,
@@ -355,7 +355,7 @@ pub struct EventFact {
     pub accepted: bool,
 }
 
-/// `:limit`: a rate limit was set on a class of calls.
+/// `limit`: a rate limit was set on a class of calls.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Limit {
     /// The prefix of the class's called numbers.
@@ -366,7 +366,7 @@ pub struct Limit {
     pub burst: u64,
 }
 
-/// `:sink-ahead`: before a fault, a sink's destination has CDRs that its cursor has not passed.
+/// `sink-ahead`: before a fault, a sink's destination has CDRs that its cursor has not passed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SinkAhead {
     /// The [`Inject::id`] of the fault that follows.
@@ -377,7 +377,7 @@ pub struct SinkAhead {
     pub stored: String,
 }
 
-/// `:sink-content`: the CDRs in a sink's destination at the end.
+/// `sink-content`: the CDRs in a sink's destination at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SinkContent {
     pub sink: String,
@@ -388,7 +388,7 @@ pub struct SinkContent {
     pub ids: Vec<String>,
 }
 
-/// `:media-leg`: the audio address that one party of an answered call was sent.
+/// `media-leg`: the audio address that one party of an answered call was sent.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MediaLeg {
     /// The called number.
@@ -401,7 +401,7 @@ pub struct MediaLeg {
     pub until: u64,
 }
 
-/// `:media-sockets`: the state of all relays while the cluster is converged.
+/// `media-sockets`: the state of all relays while the cluster is converged.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MediaSockets {
     /// Whether all calls have ended.
@@ -457,7 +457,7 @@ impl MediaSockets {
     }
 }
 
-/// `:prepaid`: a tenant was made prepaid.
+/// `prepaid`: a tenant was made prepaid.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Prepaid {
     pub tenant: String,
@@ -465,7 +465,7 @@ pub struct Prepaid {
     pub increment: String,
 }
 
-/// `:top-up`: a payment by a client. `:ledger`: one that the cluster lists at the end.
+/// `top-up`: a payment by a client. `ledger`: one that the cluster lists at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TopUpFact {
     /// The idempotency key.
@@ -473,7 +473,7 @@ pub struct TopUpFact {
     pub amount: String,
 }
 
-/// `:hostile`: the run has a hostile customer.
+/// `hostile`: the run has a hostile customer.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HostileRun {
     pub tenant: String,
@@ -562,7 +562,7 @@ impl Trick {
     ];
 }
 
-/// `:attempt`: a call of the hostile customer.
+/// `attempt`: a call of the hostile customer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AttemptFact {
     /// Counts from 1. Each number that the attempt dials ends in these five digits.
@@ -583,14 +583,14 @@ impl AttemptFact {
     }
 }
 
-/// `:trick`: an attempt has come far enough to perform a trick.
+/// `trick`: an attempt has come far enough to perform a trick.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TrickFact {
     pub sequence: u64,
     pub trick: Trick,
 }
 
-/// `:charge`: one 2xx in the carrier's ledger. Times are milliseconds since the start of the run.
+/// `charge`: one 2xx in the carrier's ledger. Times are milliseconds since the start of the run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ChargeFact {
     pub call_id: String,
@@ -607,7 +607,7 @@ pub struct ChargeFact {
     pub cents: u64,
 }
 
-/// `:intrusion`: a datagram that reached the carrier's SIP port, and belongs to no call.
+/// `intrusion`: a datagram that reached the carrier's SIP port, and belongs to no call.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Intrusion {
     pub source: String,
@@ -615,7 +615,7 @@ pub struct Intrusion {
     pub text: String,
 }
 
-/// `:notified`: the webhook that the hostile customer shares has received another tenant's event.
+/// `notified`: the webhook that the hostile customer shares has received another tenant's event.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Notified {
     /// The call id.
@@ -624,7 +624,7 @@ pub struct Notified {
     pub kind: String,
 }
 
-/// `:write`, `:read`: an operation on a register, which is a node's drain flag.
+/// `write`, `read`: an operation on a register, which is a node's drain flag.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RegisterFact {
     /// The node whose drain flag this is.
@@ -637,7 +637,7 @@ pub struct RegisterFact {
     pub via: u64,
 }
 
-/// `:restore`: all disks were destroyed and the cluster was restored from a backup.
+/// `restore`: all disks were destroyed and the cluster was restored from a backup.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RestoreFact {
     /// When the backup started, in nanoseconds since the start of the run.
@@ -646,7 +646,7 @@ pub struct RestoreFact {
     pub restored: u64,
 }
 
-/// `:answered`: a call whose caller received 200.
+/// `answered`: a call whose caller received 200.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AnsweredFact {
     /// The called number.
@@ -657,7 +657,7 @@ pub struct AnsweredFact {
     pub answered: u64,
 }
 
-/// `:billed`: a CDR received by the billing system.
+/// `billed`: a CDR received by the billing system.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BilledFact {
     /// The CDR id.
@@ -692,28 +692,28 @@ pub enum SiteState {
     Restarting,
 }
 
-/// `:site`: a site enters a state.
+/// `site`: a site enters a state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SiteChange {
     pub node: u64,
     pub state: SiteState,
 }
 
-/// `:ping`: a site responded to an out-of-dialog OPTIONS request.
+/// `ping`: a site responded to an out-of-dialog OPTIONS request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ping {
     pub node: u64,
     pub status: u16,
 }
 
-/// `:ready`: a sample of a node's readiness endpoint.
+/// `ready`: a sample of a node's readiness endpoint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ready {
     pub node: u64,
     pub is_ready: bool,
 }
 
-/// `:failover`: a caller gave up on one site and called another.
+/// `failover`: a caller gave up on one site and called another.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Failover {
     /// The number of the first attempt.
@@ -722,27 +722,27 @@ pub struct Failover {
     pub number: String,
 }
 
-/// `:cdr-seen`: the first time that a healthy site listed the CDRs of these calls.
+/// `cdr-seen`: the first time that a healthy site listed the CDRs of these calls.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CdrsSeen {
     pub numbers: Vec<String>,
 }
 
-/// `:foreign`: the number of packets that sites sent from an address outside their subnet.
+/// `foreign`: the number of packets that sites sent from an address outside their subnet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Foreign {
     pub packets: u64,
 }
 
 impl Run {
-    /// Returns the `:run` entry of a history.
+    /// Returns the `run` entry of a history.
     #[must_use]
     pub fn of(history: &History) -> Option<Self> {
         history.facts("run").map(|(_, run)| run).next()
     }
 }
 
-/// `:disturbance`: what happened to the cluster from just before a fault that must be harmless until
+/// `disturbance`: what happened to the cluster from just before a fault that must be harmless until
 /// a few seconds after it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Disturbance {
@@ -758,7 +758,7 @@ pub struct Disturbance {
     pub connections_closed: u64,
 }
 
-/// `:overrun`: a stall or cut lasted too long to be harmless, so it has no [`Disturbance`].
+/// `overrun`: a stall or cut lasted too long to be harmless, so it has no [`Disturbance`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Overrun {
     /// The id from [`Inject`].
@@ -766,13 +766,13 @@ pub struct Overrun {
     pub ms: u64,
 }
 
-/// `:overloaded`: a sample in which a node's overload control limits new calls.
+/// `overloaded`: a sample in which a node's overload control limits new calls.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Overloaded {
     pub node: u64,
 }
 
-/// `:audio`: the audio of one call. Times are nanoseconds since the start of the run.
+/// `audio`: the audio of one call. Times are nanoseconds since the start of the run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AudioFact {
     /// The called number.

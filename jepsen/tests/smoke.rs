@@ -111,7 +111,7 @@ fn a_short_run_passes_and_checking_its_saved_history_gives_the_same_verdicts() {
     let run = ["run", "--workload", "admin", "--fault", FAULTS, "--minutes", "0.1", "--seed", "20"];
     let (passed, text) = jepsen(&[&run[..], &["--out", &out]].concat());
     assert!(passed && !text.contains("jepsen: SKIPPED"), "{text}");
-    let history = format!("{out}/{}-20.edn", FAULTS.replace(',', "+"));
+    let history = format!("{out}/{}-20.jsonl", FAULTS.replace(',', "+"));
     let (passed, again) = jepsen(&["check", &history]);
     assert!(passed, "{again}");
     let verdicts = |text: &str| -> Vec<String> {

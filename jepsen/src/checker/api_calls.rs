@@ -7,7 +7,7 @@ use holdline_check::api::{Progress, Request, is_billed, problems};
 
 use super::{Calls, CheckResult, Checker, Finding};
 use crate::fact::{ApiCallFact, FetchFact, InboundCallFact, Run};
-use crate::history::{History, OpType, edn, pairs};
+use crate::history::{History, OpType, pairs};
 
 pub(super) const CHECKER: Checker = Checker {
     name: "api-calls",
@@ -53,7 +53,7 @@ fn requested(history: &History) -> BTreeMap<String, Request> {
     let mut all: BTreeMap<_, _> = inbound.collect();
     for pair in pairs(history, &["api-call"]) {
         let last = pair.end.unwrap_or(pair.invoke);
-        let Ok(ApiCallFact { number, party, id }) = edn::from_value(&last.value) else { continue };
+        let Ok(ApiCallFact { number, party, id }) = last.decode() else { continue };
         let call = all.entry(number.clone()).or_insert_with(|| new(number, party));
         call.ids.extend((pair.outcome() == OpType::Ok).then(|| id.unwrap_or_default()));
         call.is_rejected |= pair.outcome() == OpType::Fail;

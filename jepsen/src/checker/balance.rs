@@ -17,7 +17,7 @@ use holdline_model::Money;
 
 use super::{CheckResult, Checker, Finding, Verdict, ms};
 use crate::fact::{AttemptFact, Converged, Inject, Prepaid, TopUpFact};
-use crate::history::{History, HistoryOp, OpType, dialogs, edn, pairs};
+use crate::history::{History, HistoryOp, OpType, dialogs, pairs};
 
 pub(super) const CHECKER: Checker = Checker {
     name: "balance",
@@ -139,7 +139,7 @@ fn top_ups(history: &History) -> (Money, Vec<Finding>) {
     let mut paid = Money::ZERO;
     let mut findings = Vec::new();
     for pair in pairs(history, &["top-up"]) {
-        let Ok(sent) = edn::from_value::<TopUpFact>(&pair.invoke.value) else { continue };
+        let Ok(sent) = pair.invoke.decode::<TopUpFact>() else { continue };
         let is_it = |top_up: &TopUpFact| {
             top_up.key == sent.key && money(&top_up.amount) == money(&sent.amount)
         };

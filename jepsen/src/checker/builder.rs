@@ -6,7 +6,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use crate::fact::{CallFact, Inject, RegisterFact};
-use crate::history::{History, HistoryOp, OpType, Process, edn};
+use crate::history::{History, HistoryOp, OpType, Process};
 
 /// Builds a history whose entries are one millisecond apart.
 #[derive(Debug, Default)]
@@ -23,7 +23,7 @@ impl HistoryBuilder {
 
     fn add(mut self, ty: OpType, process: Process, f: &str, value: &impl Serialize) -> Self {
         let index = self.ops.len() as u64;
-        let value = edn::to_value(value);
+        let value = serde_json::to_value(value).unwrap();
         let op = HistoryOp {
             index,
             time: self.now_ms * 1_000_000,

@@ -13,7 +13,7 @@ use crate::fact::{
     AudioFact, CONFERRING_TENANTS, CallFact, Converged, FEATURE_TENANT, Failover, Heal, HostileRun,
     InboundCallFact, Inject, Overloaded, Run, SITES, SiteChange, SiteState,
 };
-use crate::history::{History, edn, pairs};
+use crate::history::{History, pairs};
 use crate::world::SHORT_CALLS_MS;
 
 /// What each fault on one LAN does. A fault that is not listed excuses nothing.
@@ -104,7 +104,7 @@ const AFTERMATH_MS: u64 = 1_000;
 #[derive(Debug)]
 pub struct Calls {
     pub history: holdline_check::History,
-    /// The `:call` operations, by number. Some workloads place further calls.
+    /// The `call` operations, by number. Some workloads place further calls.
     pub facts: BTreeMap<String, CallFact>,
     /// Each node's SIP address, as the callers used it.
     pub addresses: BTreeMap<u64, IpAddr>,
@@ -128,7 +128,7 @@ impl Calls {
         let bills = honest.map(|cdr| bill(&cdr));
         let mut history = holdline_check::History::new(dialogs, bills);
         let placed = pairs(run, &["call"]).into_iter();
-        let placed = placed.filter_map(|pair| edn::from_value::<CallFact>(&pair.invoke.value).ok());
+        let placed = placed.filter_map(|pair| pair.invoke.decode::<CallFact>().ok());
         let facts: BTreeMap<_, _> = placed.map(|fact| (fact.number.clone(), fact)).collect();
         plan(run, &facts, &mut history);
         let address = |fact: &CallFact| history.calls.get(&fact.number).and_then(Call::invite);

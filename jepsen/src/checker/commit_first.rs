@@ -9,7 +9,7 @@ use holdline_cluster_tests::ua::Way;
 
 use super::{CheckResult, Checker, Finding, ms};
 use crate::fact::{CallFact, Effect, Heal, Inject};
-use crate::history::{History, edn, pairs};
+use crate::history::{History, pairs};
 
 /// The name of the fault that takes quorum away.
 pub const FAULT: &str = "quorum-loss";
@@ -43,7 +43,7 @@ fn check(history: &History) -> CheckResult {
     }
     let mut silent: HashMap<String, (u64, u64, bool)> = HashMap::new();
     for pair in pairs(history, &["call"]) {
-        let Ok(call) = edn::from_value::<CallFact>(&pair.invoke.value) else { continue };
+        let Ok(call) = pair.invoke.decode::<CallFact>() else { continue };
         let window = call.fault_id.and_then(|id| windows.get(&id));
         let expiring = call.phase == PHASE;
         if let Some((from, to)) = window.filter(|window| pair.invoke.time > window.0 || expiring) {

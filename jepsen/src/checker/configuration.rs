@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 
 use super::{CheckResult, Checker, Finding};
 use crate::fact::ConfigFact;
-use crate::history::{History, HistoryOp, OpType, edn, pairs};
+use crate::history::{History, HistoryOp, OpType, pairs};
 
 pub(super) const CHECKER: Checker = Checker {
     name: "configuration",
@@ -21,7 +21,7 @@ const WRITE: &str = "config-write";
 const READ: &str = "config-read";
 
 fn check(history: &History) -> CheckResult {
-    let fact = |op: &HistoryOp| edn::from_value::<ConfigFact>(&op.value).ok();
+    let fact = |op: &HistoryOp| op.decode::<ConfigFact>().ok();
     let all = pairs(history, &[WRITE, READ]);
     let possible =
         all.iter().filter(|pair| pair.invoke.f == WRITE && pair.outcome() != OpType::Fail);

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 
 use super::{CheckResult, Checker, Finding};
 use crate::fact::{CallFact, Effect, Heal, Inject, Run};
-use crate::history::{History, Process, edn, pairs};
+use crate::history::{History, Process, pairs};
 
 pub(super) const CHECKER: Checker = Checker {
     name: "effect",
@@ -15,17 +15,15 @@ pub(super) const CHECKER: Checker = Checker {
 
 fn check(history: &History) -> CheckResult {
     let Some(run) = Run::of(history) else {
-        let detail = Finding::new("the history has no :run entry", &[]);
+        let detail = Finding::new("the history has no `run` entry", &[]);
         return CheckResult::of(CHECKER.name, "unknown run".into(), vec![detail]);
     };
     let injects: Vec<_> = history.facts::<Inject>("inject").collect();
     let effects: HashMap<u64, Effect> =
         history.facts("effect").map(|(_, effect): (_, Effect)| (effect.id, effect)).collect();
     let healed: Vec<u64> = history.facts("healed").map(|(_, heal): (_, Heal)| heal.id).collect();
-    let calls: Vec<CallFact> = pairs(history, &["call"])
-        .iter()
-        .filter_map(|p| edn::from_value(&p.invoke.value).ok())
-        .collect();
+    let calls: Vec<CallFact> =
+        pairs(history, &["call"]).iter().filter_map(|p| p.invoke.decode().ok()).collect();
     let mut findings = Vec::new();
     let happened: Vec<&str> = injects.iter().map(|(_, inject)| inject.fault.as_str()).collect();
     for fault in &run.planned {

@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, HashSet};
 
 use super::{CheckResult, Checker, Finding, Verdict};
 use crate::fact::RegisterFact;
-use crate::history::{History, HistoryOp, OpType, edn, pairs};
+use crate::history::{History, HistoryOp, OpType, pairs};
 
 /// States to explore before the search stops with the verdict `Unknown`.
 const STATES: usize = 2_000_000;
@@ -47,8 +47,7 @@ fn check(history: &History) -> CheckResult {
         let outcome = pair.outcome();
         let write = invoke.f == "write";
         let known = if write { Some(invoke) } else { pair.end };
-        let Some(register) = known.and_then(|op| edn::from_value::<RegisterFact>(&op.value).ok())
-        else {
+        let Some(register) = known.and_then(|op| op.decode::<RegisterFact>().ok()) else {
             continue;
         };
         let to = pair.end.filter(|_| outcome == OpType::Ok).map(|end| end.time);

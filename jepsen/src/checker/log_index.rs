@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 
 use super::{CheckResult, Checker, Finding};
 use crate::fact::RegisterFact;
-use crate::history::{History, HistoryOp, OpType, Pair, edn, pairs};
+use crate::history::{History, HistoryOp, OpType, Pair, pairs};
 
 pub(super) const CHECKER: Checker = Checker {
     name: "log-index",
@@ -69,7 +69,7 @@ fn check(history: &History) -> CheckResult {
 }
 
 fn register(op: &HistoryOp) -> Option<RegisterFact> {
-    edn::from_value(&op.value).ok()
+    op.decode().ok()
 }
 
 /// Finds writes whose log index is lower than that of a write that completed before they were

@@ -42,7 +42,7 @@ pub use harm::{FRESH, Losses, losses, report};
 pub use tolerance::DETECTION;
 
 use crate::fact::Aborted;
-use crate::history::{History, HistoryOp, edn};
+use crate::history::{History, HistoryOp};
 
 /// A checker's verdict on a history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -221,7 +221,7 @@ impl Finding {
     fn of_calls(history: &History) -> impl Fn(String, &str) -> Self {
         let mut lines = std::collections::HashMap::<&str, Vec<u64>>::new();
         for op in &history.ops {
-            if let Some(edn::Value::Text(number)) = op.value.field("number") {
+            if let Some(serde_json::Value::String(number)) = op.value.get("number") {
                 lines.entry(number.as_str()).or_default().push(op.index);
             }
         }

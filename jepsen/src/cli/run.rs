@@ -139,12 +139,12 @@ pub(super) fn check_and_save(
     history: &History,
 ) -> anyhow::Result<Vec<CheckResult>> {
     std::fs::create_dir_all(dir).with_context(|| dir.display().to_string())?;
-    let edn = dir.join(format!("{name}.edn"));
-    history::write(&edn, history)?;
+    let file = dir.join(format!("{name}.jsonl"));
+    history::write(&file, history)?;
     let results = checker::check_all(history);
     std::fs::write(dir.join(format!("{name}.html")), report::html(history, &results))?;
     std::fs::write(dir.join(format!("{name}.json")), report::json(history, &results))?;
     print!("{}", report::text(history, &results));
-    println!("history: {} (and .html, .json)", edn.display());
+    println!("history: {} (and .html, .json)", file.display());
     Ok(results)
 }

@@ -45,7 +45,7 @@ pub(super) fn execute(args: SoakArgs) -> anyhow::Result<bool> {
     };
     let request = SoakRequest { minutes, rate, seed };
     let soak = block_on(runner::run_soak(network, request, &mut progress, show))?;
-    history::write(&dir.join(format!("soak-{seed}.edn")), &soak.usage)?;
+    history::write(&dir.join(format!("soak-{seed}.jsonl")), &soak.usage)?;
     let flat = [checker::FLAT.check(&soak.usage)];
     print!("{}", report::text(&soak.usage, &flat));
     let has_passed = soak.failed.is_empty() && checker::passed(&flat);

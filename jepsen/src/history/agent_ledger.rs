@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{History, HistoryOp, Recorder};
 
-/// `:stray`: a message that belongs to no call.
+/// `stray`: a message that belongs to no call.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct StrayRecord {
     pub role: UaRole,
@@ -15,7 +15,7 @@ pub struct StrayRecord {
     pub call_id: String,
 }
 
-/// Records a party's calls as `:dialog` facts, and its stray messages.
+/// Records a party's calls as `dialog` facts, and its stray messages.
 pub fn record_ledger(recorder: &Recorder, role: UaRole, ledger: &Ledger) {
     for entry in ledger.entries() {
         recorder.fact("party", "dialog", &entry.map_time(|at| recorder.nanos(at) / 1_000_000));
@@ -37,15 +37,14 @@ mod tests {
     use holdline_cluster_tests::ua::{Anomaly, UaMethod};
 
     use super::*;
-    use crate::history::edn;
 
     #[test]
     fn a_dialog_survives_being_written_and_read() {
         let mut written = dialog("1", UaRole::Caller, "0>INVITE, 5<503 (other)");
         let altered = Anomaly::Altered(Kind::Response(200, UaMethod::Bye));
         written.anomalies = vec![altered, Anomaly::Unanswered(UaMethod::Cancel), Anomaly::NoAck];
-        let value = edn::parse(&edn::text(&edn::to_value(&written))).unwrap();
-        let read: Dialog = edn::from_value(&value).unwrap();
+        let text = serde_json::to_value(&written).unwrap().to_string();
+        let read: Dialog = serde_json::from_str(&text).unwrap();
         assert_eq!(format!("{read:?}"), format!("{written:?}"));
     }
 }

@@ -5,8 +5,6 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use super::History;
-use super::edn::{self, EdnError};
-use super::op::{HistoryOp, NotAnOp};
 
 /// A history cannot be read or written.
 #[derive(Debug, thiserror::Error)]
@@ -14,20 +12,9 @@ pub enum HistoryError {
     /// An I/O error.
     #[error("{}: {cause}", .path.display())]
     File { path: PathBuf, cause: io::Error },
-    /// A line is not valid EDN.
-    #[error("line {line}: {cause}")]
-    Edn {
-        /// The line number, starting at 1.
-        line: usize,
-        cause: EdnError,
-    },
-    /// A line is valid EDN but not an operation.
-    #[error("line {line}: {cause}")]
-    Op {
-        /// The line number, starting at 1.
-        line: usize,
-        cause: NotAnOp,
-    },
+    /// A line is not an operation in JSON. The error has its line and column.
+    #[error("not an operation: {0}")]
+    Op(serde_json::Error),
 }
 
 /// Writes a history with one operation per line.
@@ -37,7 +24,7 @@ pub enum HistoryError {
 pub fn write(path: &Path, history: &History) -> Result<(), HistoryError> {
     let mut text = String::new();
     for op in &history.ops {
-        text.push_str(&edn::text(&op.to_edn()));
+        text.push_str(&op.to_line());
         text.push('\n');
     }
     fs::write(path, text).map_err(|cause| HistoryError::File { path: path.to_owned(), cause })
@@ -50,25 +37,16 @@ pub fn write(path: &Path, history: &History) -> Result<(), HistoryError> {
 pub fn read(path: &Path) -> Result<History, HistoryError> {
     let text = fs::read_to_string(path);
     let text = text.map_err(|cause| HistoryError::File { path: path.to_owned(), cause })?;
-    let mut ops = Vec::new();
-    for (line, number) in text.lines().zip(1..) {
-        if line.trim().is_empty() {
-            continue;
-        }
-        let value = edn::parse(line).map_err(|cause| HistoryError::Edn { line: number, cause })?;
-        let op = HistoryOp::from_edn(&value)
-            .map_err(|cause| HistoryError::Op { line: number, cause })?;
-        ops.push(op);
-    }
-    Ok(History { ops })
+    let ops: Result<_, _> = serde_json::Deserializer::from_str(&text).into_iter().collect();
+    Ok(History { ops: ops.map_err(HistoryError::Op)? })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::history::edn::Value;
-    use crate::history::{OpType, Process};
+    use crate::history::{HistoryOp, OpType, Process};
     use proptest::prelude::*;
+    use serde_json::Value;
 
     fn ops() -> impl Strategy<Value = HistoryOp> {
         let ty = prop::sample::select(vec![OpType::Invoke, OpType::Ok, OpType::Fail, OpType::Info]);
@@ -76,7 +54,7 @@ mod tests {
             (0..1_000_000_u64).prop_map(Process::Client),
             "[a-z]{1,8}".prop_map(Process::Named),
         ];
-        let value = any::<String>().prop_map(Value::Text);
+        let value = any::<String>().prop_map(Value::String);
         let error = prop::option::of(any::<String>());
         (0..u64::MAX / 4, ty, process, "[a-z-]{1,8}", value, error).prop_map(
             |(time, ty, process, f, value, error)| HistoryOp {
@@ -95,7 +73,7 @@ mod tests {
         #[test]
         fn a_history_file_round_trips(ops in prop::collection::vec(ops(), 0..20)) {
             let dir = tempfile::tempdir().unwrap();
-            let path = dir.path().join("history.edn");
+            let path = dir.path().join("history.jsonl");
             let history = History { ops };
             write(&path, &history).unwrap();
             prop_assert_eq!(read(&path).unwrap(), history);
@@ -105,8 +83,8 @@ mod tests {
     #[test]
     fn an_error_names_the_line() {
         let dir = tempfile::tempdir().unwrap();
-        let path = dir.path().join("history.edn");
-        std::fs::write(&path, "\n{:type :ok}\n").unwrap();
+        let path = dir.path().join("history.jsonl");
+        std::fs::write(&path, "\n{\"type\":\"ok\"}\n").unwrap();
         let error = read(&path).unwrap_err().to_string();
         assert!(error.contains("line 2"), "{error}");
     }

@@ -20,7 +20,7 @@ impl Pair<'_> {
     }
 }
 
-/// Returns the client operations whose `:f` is in `fs`, in invocation order.
+/// Returns the client operations whose `f` is in `fs`, in invocation order.
 #[must_use]
 pub fn pairs<'a>(history: &'a History, fs: &[&str]) -> Vec<Pair<'a>> {
     let mut pairs: Vec<Pair<'a>> = Vec::new();

@@ -1,15 +1,14 @@
-//! Histories in Jepsen's format: one EDN map per line, in time order.
+//! Histories with the fields of Jepsen's: one JSON object per line, in time order.
 //!
-//! An operation starts with `:invoke` and completes with `:ok` (it took effect), `:fail` (it
-//! definitely did not) or `:info` (the outcome is unknown). A timeout is always `:info`. All other
+//! An operation starts with `invoke` and completes with `ok` (it took effect), `fail` (it
+//! definitely did not) or `info` (the outcome is unknown). A timeout is always `info`. All other
 //! entries are called facts: faults, samples, user agent ledgers and CDRs. Like Jepsen's nemesis
-//! operations, they are `:info` entries of a named process.
+//! operations, they are `info` entries of a named process.
 //!
 //! The first entry describes the run. A history holds everything that the checkers need, so it can
 //! be checked again without the cluster.
 
 mod agent_ledger;
-pub mod edn;
 mod file;
 mod fold;
 mod op;
@@ -31,7 +30,7 @@ pub struct History {
 }
 
 impl History {
-    /// Returns the facts whose `:f` is `f`, with their decoded values. Skips values that do not
+    /// Returns the facts whose `f` is `f`, with their decoded values. Skips values that do not
     /// decode as `T`.
     pub fn facts<'a, T: DeserializeOwned>(
         &'a self,
@@ -42,6 +41,6 @@ impl History {
             .iter()
             .filter(named)
             .filter(move |op| op.f == f)
-            .filter_map(|op| edn::from_value(&op.value).ok().map(|value| (op, value)))
+            .filter_map(|op| op.decode().ok().map(|value| (op, value)))
     }
 }

@@ -6,7 +6,6 @@ use parking_lot::Mutex;
 use serde::Serialize;
 use tokio::time::Instant;
 
-use super::edn;
 use super::{History, HistoryOp, OpType, Process};
 
 /// A handle for appending to a history. Clones share the history.
@@ -37,7 +36,7 @@ impl Recorder {
 
     /// Records the invocation of a client operation.
     pub fn invoke(&self, process: u64, f: &str, value: &impl Serialize) {
-        self.add(OpType::Invoke, Process::Client(process), f, edn::to_value(value), None);
+        self.add(OpType::Invoke, Process::Client(process), f, value, None);
     }
 
     /// Records the completion of a client operation.
@@ -49,15 +48,24 @@ impl Recorder {
         value: &impl Serialize,
         error: Option<String>,
     ) {
-        self.add(ty, Process::Client(process), f, edn::to_value(value), error);
+        self.add(ty, Process::Client(process), f, value, error);
     }
 
     /// Records a fact.
     pub fn fact(&self, who: &str, f: &str, value: &impl Serialize) {
-        self.add(OpType::Info, Process::named(who), f, edn::to_value(value), None);
+        self.add(OpType::Info, Process::named(who), f, value, None);
     }
 
-    fn add(&self, ty: OpType, process: Process, f: &str, value: edn::Value, error: Option<String>) {
+    fn add(
+        &self,
+        ty: OpType,
+        process: Process,
+        f: &str,
+        value: &impl Serialize,
+        error: Option<String>,
+    ) {
+        // A value that JSON cannot represent is recorded as `null`.
+        let value = serde_json::to_value(value).unwrap_or_default();
         let mut ops = self.ops.lock();
         // Read the clock under the lock, so that index order matches time order.
         let time = self.nanos(Instant::now());

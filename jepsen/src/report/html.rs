@@ -7,7 +7,7 @@ use super::summary::word;
 use super::svg::{escape, timeline};
 use crate::checker::{self, CheckResult, Outcome, Verdict};
 use crate::fact::{Effect, Inject, Run};
-use crate::history::{History, HistoryOp, edn};
+use crate::history::{History, HistoryOp};
 
 /// Maximum history entries shown per finding.
 const LINES: usize = 12;
@@ -146,7 +146,7 @@ fn verdicts(out: &mut String, history: &History, results: &[CheckResult]) -> std
                 for op in
                     finding.lines.iter().take(LINES).filter_map(|line| line_of(history, *line))
                 {
-                    let text: String = edn::text(&op.to_edn()).chars().take(LINE_CHARS).collect();
+                    let text: String = op.to_line().chars().take(LINE_CHARS).collect();
                     writeln!(out, "{}", escape(&text))?;
                 }
                 writeln!(out, "</pre></details>")?;

@@ -290,7 +290,7 @@ impl Plan {
         needs
     }
 
-    /// Returns the `:run` entry of the history.
+    /// Returns the `run` entry of the history.
     #[must_use]
     pub fn fact(&self, network: &str) -> fact::Run {
         let names = |names: &[&str]| names.iter().map(|&name| name.to_owned()).collect::<Vec<_>>();

@@ -44,7 +44,7 @@ pub async fn run_restore(
     recorder.fact("run", "run", &fact(restores, seed, network.word()));
     let mut world = World::open(network, &[], SipTransport::Udp, seed, recorder.clone()).await?;
     // A restore is expected to drop calls, so call operations go to a throwaway recorder. Only
-    // `:answered` and `:billed` facts are checked.
+    // `answered` and `billed` facts are checked.
     let calls = Arc::new(Calls::new(Arc::clone(&world.agents), Recorder::default()).await?);
     let addresses: Vec<_> = world.ids().map(|id| Ingress::of(&world, id)).collect();
     let mut rng = SplitMix64::seed_from_u64(seed);

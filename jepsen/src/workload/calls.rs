@@ -404,7 +404,7 @@ impl Calls {
         self.open.lock().len()
     }
 
-    /// Completes all open calls with `:info`.
+    /// Completes all open calls with `info`.
     pub fn give_up(&self) {
         for open in self.open.lock().drain(..) {
             let error = Some("still open at the end of the run".to_owned());
