@@ -12,7 +12,10 @@ mod timeline;
 use std::time::Duration;
 
 use bytes::Bytes;
-pub use holdline_types::recording::*;
+pub use holdline_types::recording::{
+    Channels, InvalidRecordingId, MAX_CALL_RECORDINGS, MAX_PAUSES, Pause, Recorded, RecordingId,
+    SEGMENT_MS, Subject,
+};
 use serde::{Deserialize, Serialize};
 
 pub use self::active::{ActiveRecordings, RecordingError};

@@ -2,7 +2,12 @@
 //!
 //! Invariant: every query here depends only on the record, so each node derives the same plan.
 
-pub use holdline_types::audio::*;
+pub use holdline_types::audio::{
+    AudioEvent, AudioLeg, AudioPacket, AudioPlan, AudioReport, AudioState, Forked, Generation,
+    Listening, MAX_CALL_STREAMS, MAX_CAUSE_BYTES, MAX_SPEECH_BYTES, MAX_WORDS_BYTES, Playback,
+    PlaybackId, Position, Pressed, Recognition, RepeatedSound, Sound, Speech, Stream,
+    StreamSettings, Tone, Tracks,
+};
 
 use crate::record::program::Verb;
 use crate::record::{CallRecord, LegId, ScriptStep};

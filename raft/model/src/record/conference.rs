@@ -3,7 +3,9 @@
 
 use std::time::Duration;
 
-pub use holdline_types::conference::*;
+pub use holdline_types::conference::{
+    ConferenceId, InvalidConferenceId, MAX_PARTICIPANTS, MixPlan, Mixed, Voice,
+};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 

@@ -9,7 +9,12 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-pub use holdline_types::media::*;
+pub use holdline_types::media::{
+    CertificateSeed, Codec, Digit, Direction, DtlsKeys, Endpoint, EndpointId, ExportedKeys,
+    Fingerprint, IceCredentials, Latch, Latching, Learned, LearnedEndpoint, MediaQuality,
+    MediaReport, MediaSecret, Observed, Payload, PeerKey, PlayedDigit, Secret, Security, Session,
+    Silence, SrtpKeys, SrtpSuite, StreamKind, Tunnel,
+};
 use serde::{Deserialize, Serialize};
 
 use crate::negotiation::{DialogId, Negotiation};
