@@ -22,6 +22,7 @@ mod criteria;
 pub mod deck;
 pub mod delivery;
 pub mod duration;
+mod endpoint;
 pub mod event;
 pub mod holders;
 pub mod isolated;

@@ -24,8 +24,9 @@ pub use self::catalog::{
     RecordingUsage, Unfinished,
 };
 pub use self::timeline::Gap;
-use crate::audio::Sound;
-use crate::program::{Dialect, Endpoint, Origin};
+use holdline_types::audio::Sound;
+
+use crate::endpoint::{Dialect, Endpoint, Origin};
 use crate::{Millis, Name, NodeId};
 
 /// The maximum number of recordings in the life of one call or conference.

@@ -3,14 +3,14 @@
 
 use std::time::Duration;
 
+use holdline_types::audio::{AudioPlan, Playback, PlaybackId, RepeatedSound, Sound, Tone};
 pub use holdline_types::conference::{
     ConferenceId, InvalidConferenceId, MAX_PARTICIPANTS, MixPlan, Mixed, Voice,
 };
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
-use crate::audio::{AudioPlan, Playback, PlaybackId, RepeatedSound, Sound, Tone};
-use crate::program::{Dialect, Endpoint, HttpMethod};
+use crate::endpoint::{Dialect, Endpoint, HttpMethod};
 use crate::recording::{ActiveRecordings, RecordingId, RecordingOrder, RecordingSettings, Subject};
 use crate::{CallId, CallRecord, ClockReading, Keyed, Keyspace, Millis, Name};
 

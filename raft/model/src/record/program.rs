@@ -15,6 +15,8 @@ use crate::hash::Sha256Hash;
 use crate::record::{CallRecord, Cdr, Disposition, Phase, Side};
 use crate::{Aor, Name};
 
+pub use crate::endpoint::{Dialect, Endpoint, HttpMethod, MAX_URL_BYTES, Origin};
+
 /// The maximum number of verbs in one document.
 pub const MAX_VERBS: usize = 32;
 /// The maximum number of parties in one `Dial`.
@@ -37,8 +39,6 @@ pub const MAX_LABEL_BYTES: usize = 128;
 pub const MAX_SCREENING: Duration = Duration::from_secs(120);
 /// The maximum size of a document, in bytes.
 pub const MAX_DOCUMENT_BYTES: usize = 32 << 10;
-/// The maximum length of a URL, in bytes.
-pub const MAX_URL_BYTES: usize = 2_048;
 /// The maximum total size of a call's metadata, and of its added headers, in bytes.
 pub const MAX_METADATA_BYTES: usize = 1_024;
 /// The maximum number of digits that wait to be sent.
@@ -176,32 +176,6 @@ impl CallEventKind {
             Self::Completed => "completed",
         }
     }
-}
-
-/// The form of the requests that Holdline sends for a call.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Dialect {
-    /// JSON, signed as Standard Webhooks.
-    #[default]
-    Json,
-    /// Twilio's form fields, signed with `X-Twilio-Signature`.
-    Twilio,
-}
-
-/// The method of a request to an endpoint.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub enum HttpMethod {
-    #[default]
-    Post,
-    /// The fields are sent in the query.
-    Get,
-}
-
-/// An absolute HTTP or HTTPS URL of at most [`MAX_URL_BYTES`], and how it is requested.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Endpoint {
-    pub url: String,
-    pub method: HttpMethod,
 }
 
 /// An endpoint that responds with verbs, and what happens if it fails.
@@ -525,15 +499,6 @@ impl DialVerb {
 pub enum Instructions {
     Verbs(Vec<Verb>),
     Application(Application),
-}
-
-/// How a call came to be programmed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Origin {
-    /// An INVITE was handed to an application, or an ordinary call was redirected to one.
-    Inbound,
-    /// An API request placed the call. Its `to` is the callee, and it has no inbound leg.
-    Api,
 }
 
 /// The outcome of a [`Verb::Dial`], for its `action`.

@@ -2,14 +2,14 @@
 //!
 //! Invariant: an order affects only the recordings of its own tenant, and its errors reveal no others.
 
+use holdline_types::audio::{MAX_SPEECH_BYTES, Sound};
 use serde::{Deserialize, Serialize};
 
 use super::{
     ActiveRecording, MAX_CALL_RECORDINGS, MAX_PAUSES, MAX_STARTED, Pause, RecordingOrder,
     RecordingSettings, RecordingSource,
 };
-use crate::audio::{MAX_SPEECH_BYTES, Sound};
-use crate::program::{Dialect, MAX_URL_BYTES};
+use crate::endpoint::{Dialect, MAX_URL_BYTES};
 use crate::{Millis, Name};
 
 /// Why a recording cannot be started or changed.
