@@ -43,7 +43,7 @@ impl crate::RouteDecision {
     /// Returns the called number as it was dialed, if number rules have changed it.
     #[must_use]
     pub fn dialed(&self) -> Option<DialedAs<'_>> {
-        let number = crate::record::user_of(self.received_to.as_deref()?);
+        let number = crate::user_of(self.received_to.as_deref()?);
         Some((number, !self.has_foreign_caller && !self.is_redirected))
     }
 }
@@ -127,7 +127,7 @@ impl<'a> From<&'a CallRecord> for SearchedCall<'a> {
         let admission = &call.admission;
         let target = call.targets.get(usize::from(call.attempt));
         Self {
-            numbers: [admission.from.as_str(), admission.to.as_str()].map(crate::record::user_of),
+            numbers: [admission.from.as_str(), admission.to.as_str()].map(crate::user_of),
             dialed: call.terms().and_then(|terms| terms.decision.dialed()),
             hides_caller: call.terms().is_some_and(|terms| terms.decision.hides_caller),
             trunk_in: Some(&admission.trunk),

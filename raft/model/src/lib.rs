@@ -17,7 +17,7 @@ pub mod ban;
 mod bounded;
 mod calendar;
 mod change;
-pub mod command;
+mod command;
 mod criteria;
 pub mod deck;
 pub mod delivery;
@@ -34,7 +34,7 @@ pub mod privacy;
 pub mod prompt;
 pub mod proposal;
 mod qualified_name;
-pub mod record;
+mod record;
 pub mod recording;
 pub mod rejected;
 pub mod replica_check;
@@ -50,19 +50,89 @@ mod wait;
 pub use aor::{Aor, InvalidAor};
 pub use bounded::{bounded, bounded_number};
 pub use calendar::Calendar;
-pub use command::*;
+pub use command::call::{
+    Accepted, Admit, Attempt, BranchFailed, CallChange, CallCommand, CalleeAnswer, Cancel, Closing,
+    Early, End, Fail, Ordered, ScriptChange, Surplus, Woken,
+};
+pub use command::reply::{CallGrant, Rejection, Reply};
+pub use command::session::{OfferAnswered, Pracked, Reinvited, Reinviting, Relocated, Updated};
+pub use command::{
+    AdmitNode, BindingChange, CdrCommand, Command, ConfirmConfig, FormCluster, LimitTick, NodeUp,
+    PreferredOwnerChange, PurgeCdrs, PutUser, Register, RegisterBounds, RemoveBindings, RemoveNode,
+    RemoveUser, ResetLimits, SetConfig, SetDraining, SetFailed, SetFormat, SetManualPromotion,
+    SetPreferredOwners, SetTrunk, SlotMove, SweepBindings, TransferSlots,
+};
 pub use criteria::{CallCriteria, DialedAs, InvalidStatusPattern, SearchedCall, StatusPattern};
 pub use holdline_types::{
     CallId, CallIdentifier, CallIdentifiers, CallKey, CdrId, CertificatePolicy, CertifiedNode,
-    Cidr, ClockReading, ClusterId, Currency, DialedNumber, Epoch, Flow, Format, GroupId,
+    Cidr, ClockReading, ClusterId, Currency, DialedNumber, Epoch, Flow, Format, GroupId, Ha1,
     IdentifierKey, IdentifierKind, Incarnation, InvalidCidr, InvalidCurrency, InvalidMoney,
-    InvalidNodeAddress, InvalidPrice, Millis, Money, Name, NodeAddress, NodeId, NumberForm,
-    PeerCertificate, Price, SlotId, Step, Transport, TrunkKey, USERS, UtcOffset, counted,
-    country_code_digits, hash, international, is_private, is_valid_for, mutant, normalized,
-    persistent, plain, plural,
+    InvalidNodeAddress, InvalidPrice, LegId, Millis, Money, Name, NodeAddress, NodeId, NumberForm,
+    PeerCertificate, Price, RateTerms, SlotId, Step, Transport, TrunkKey, USERS, UtcOffset,
+    counted, country_code_digits, hash, international, is_private, is_valid_for, mutant,
+    normalized, persistent, plain, plural,
 };
 pub use keyed::{Keyed, KeyedRecords, Keyspace};
-pub use record::*;
+pub use record::added_fields::AddedFields;
+pub use record::attempt::{TrunkAttempt, TrunkAttempts};
+pub use record::call::{
+    Admission, AnswerState, CallRecord, CancelCause, Controller, EndState, Phase, Presentation,
+    SessionTimer, Target,
+};
+pub use record::cdr::{
+    Cdr, CdrDetails, CdrProgram, Disposition, HangupBy, InvalidPattern, NumberPattern,
+    plain_number, user_of,
+};
+pub use record::cdr_cursor::{
+    CdrCursor, CdrFilter, CursorChange, CursorCommand, CursorKind, CursorStart, PlannedBatch,
+    Quarantine, RejectedCdr,
+};
+pub use record::cdr_range::{CdrRange, LostCdrs};
+pub use record::cdr_retention::{Ancestor, CdrCutoff, CdrRetention, PendingRetention};
+pub use record::child::{ChildCall, MAX_SPARE_TARGETS, application_headers};
+pub use record::cluster::ClusterRecord;
+pub use record::config::ConfigVersion;
+pub use record::dialing::{BranchFailure, Dial};
+pub use record::dialog::{CseqShift, Dialog, Side};
+pub use record::end_reason::{Cause, EndReason};
+pub use record::history::{HistoryKind, HistoryRecord};
+pub use record::late::{AnswerId, LateAnswers};
+pub use record::leg::{AckBody, EarlyState, LegPath, LegRecord, LegState, Relocation};
+pub use record::location::{
+    Binding, BindingBytes, FormerContact, LocationRecord, PushAddress, RegistrarTotals,
+    SleepingDevice,
+};
+pub use record::node::{AddressScope, Listener, NodeRecord, NodeRole, Removal};
+pub use record::number::{Fallback, NumberForward, NumberTerms, SideCharge};
+pub use record::orders::{Orders, PendingDigit};
+pub use record::outage::{Outage, ServiceHistory};
+pub use record::own_audio::{MAX_EARLY_MEDIA_MS, OwnAudio};
+pub use record::rating::{Pricing, Rate, Rating};
+pub use record::recordings::{
+    CallRecordings, MAX_PLANNED_RECORDINGS, NewRecording, PlannedRecording, RecordedEnd,
+    RecordedParty, RecordingOutcome,
+};
+pub use record::roster::{MemberState, Roster, RosterEntry};
+pub use record::script::{
+    AudioOutcome, Collecting, PartyFailure, Screening, Script, ScriptAudio, ScriptEnd, ScriptStep,
+    VerbRecording,
+};
+pub use record::sdp::Sdp;
+pub use record::session::{
+    Exchange, LocalRequest, NewTarget, Offer, Reinvite, ReliableProvisional, SessionState,
+};
+pub use record::siprec::{MetadataParty, RecorderSession, Setback, Siprec};
+pub use record::slot::{OwnerSpan, SlotRecord, TransferReason};
+pub use record::stir::{Attestation, StirResult, Verification};
+pub use record::terms::{CallTerms, DialogKeepalive, RouteDecision, TrunkTerms, Trust};
+pub use record::transfer::{
+    Charge, ChargedParty, Dismissal, Link, Notice, Refer, Referral, Transfer, TransferKind,
+    Transfers,
+};
+pub use record::trunk::{DisabledTrunk, DisabledTrunks, TrunkDirection, TrunkIdentity};
+pub use record::trunk_registration::{RegistrationId, SetTrunkRegistration, TrunkRegistration};
+pub use record::user::{UserCount, UserRecord};
+pub use record::{announcements, audio, balance, conference, media, negotiation, program};
 pub use resolution::Resolution;
 pub use standalone::{
     StandaloneChange, StandaloneCommand, StandaloneRecord, Subscription, SubscriptionBounds,

@@ -11,9 +11,8 @@ use serde::{Deserialize, Serialize};
 use crate::alarm::{Alarm, Finding};
 use crate::conference::{Conference, ConferenceId};
 use crate::event::{Event, EventBody};
-use crate::record::user_of;
 use crate::recording::{Manifest, RecordingId};
-use crate::{Aor, CallRecord, Cdr, CdrId, Keyed, Keyspace, Millis, Name, Target};
+use crate::{Aor, CallRecord, Cdr, CdrId, Keyed, Keyspace, Millis, Name, Target, user_of};
 
 /// A phone number, which matches its usual notations.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -2,17 +2,16 @@
 
 use std::time::Duration;
 
-use crate::Millis;
+use crate::audio::{AudioEvent, PlaybackId, Stream, StreamSettings};
 use crate::media::{Digit, MAX_DIGITS};
-use crate::record::audio::{AudioEvent, PlaybackId, Stream, StreamSettings};
-use crate::record::program::{
+use crate::program::{
     CallStatus, DialOutcome, DialVerb, Gathered, MAX_PENDING_DIGITS, MAX_SCREENING, Verb,
 };
-use crate::record::{
-    AudioOutcome, CallRecord, Cause, Collecting, LegId, Screening, Script, ScriptAudio, ScriptEnd,
-    ScriptStep,
-};
 use crate::recording::RecordingSource;
+use crate::{
+    AudioOutcome, CallRecord, Cause, Collecting, LegId, Millis, Screening, Script, ScriptAudio,
+    ScriptEnd, ScriptStep,
+};
 
 /// A verb that lasts this long is no part of a tight loop.
 const SLOW_VERB: Duration = Duration::from_secs(1);

@@ -1,7 +1,6 @@
 //! The effects of a call's changes on its child calls.
 
-use crate::command::CallChange;
-use crate::record::{CallRecord, ChildCall, Dial, LegId, Target, application_headers};
+use crate::{CallChange, CallRecord, ChildCall, Dial, LegId, Target, application_headers};
 
 impl CallRecord {
     /// Makes the party that was just dialed a child call, if a `Dial` has asked for it. A child call

@@ -2,14 +2,13 @@
 
 use bytes::Bytes;
 
-use crate::command::{Accepted, Admit, Attempt, BranchFailed, Early, Fail, Woken};
 use crate::limit::LimitPermit;
-use crate::record::{
-    AckBody, Admission, AnswerState, CallRecord, Controller, CseqShift, Dial, Dialog, EarlyState,
-    HangupBy, LegId, LegRecord, LegState, Phase, ReliableProvisional, Script, Sdp, Side, Target,
-    TrunkAttempts,
+use crate::{
+    Accepted, AckBody, Admission, Admit, AnswerState, Attempt, BranchFailed, CallId, CallRecord,
+    Controller, CseqShift, Dial, Dialog, Early, EarlyState, Epoch, Fail, HangupBy, LegId,
+    LegRecord, LegState, Millis, Phase, ReliableProvisional, Script, Sdp, Side, Step, Target,
+    TrunkAttempts, Woken,
 };
-use crate::{CallId, Epoch, Millis, Step};
 
 impl CallRecord {
     /// Builds the record for an admission. Apply stores it, and the call's owner keeps its own
@@ -92,7 +91,7 @@ impl CallRecord {
         if change.is_scripted() && self.script().is_some_and(Script::is_simultaneous) {
             // A round that several parties share cannot be followed by the next round of one.
             let later = self.targets.drain(usize::from(tried.end).min(self.targets.len())..);
-            spare.extend(later.take(crate::record::MAX_SPARE_TARGETS));
+            spare.extend(later.take(crate::MAX_SPARE_TARGETS));
         }
         self.answer_by = change.answer_by;
         if let Some(forwarder) = change.forwarder() {

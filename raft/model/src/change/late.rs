@@ -1,8 +1,8 @@
 //! The effects of a change on the answers that a call does not connect.
 
-use crate::command::CallChange;
-use crate::record::{
-    AnswerId, CallRecord, CancelCause, Dismissal, HangupBy, LegId, LegState, Phase, Target,
+use crate::{
+    AnswerId, CallChange, CallRecord, CancelCause, Dismissal, HangupBy, LegId, LegState, Phase,
+    Target,
 };
 
 impl CallRecord {

@@ -19,12 +19,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::record::{
-    AckBody, AnswerState, Controller, LegId, LegRecord, LegState, Relocation, Sdp, Side,
-};
 use crate::{
-    CallChange, CallCommand, CallRecord, CalleeAnswer, CdrId, End, EndState, Fail, Millis,
-    OfferAnswered, Phase, limits,
+    AckBody, AnswerState, CallChange, CallCommand, CallRecord, CalleeAnswer, CdrId, Controller,
+    End, EndState, Fail, LegId, LegRecord, LegState, Millis, OfferAnswered, Phase, Relocation, Sdp,
+    Side, limits,
 };
 
 impl CallRecord {

@@ -1,11 +1,11 @@
 //! The effects of the API's orders on a call's record.
 
-use crate::record::program::{MAX_PENDING_DIGITS, Order};
-use crate::record::{
-    CallRecord, LegState, LocalRequest, MAX_ORDER_IDS, Offer, Orders, PendingDigit, Relocation,
-    Sdp, Side,
+use crate::program::{MAX_PENDING_DIGITS, Order};
+use crate::record::orders::MAX_ORDER_IDS;
+use crate::{
+    CallRecord, LegId, LegState, LocalRequest, Millis, Offer, Ordered, Orders, PendingDigit,
+    Relocation, Sdp, Side,
 };
-use crate::{LegId, Millis, Ordered};
 
 impl CallRecord {
     pub(crate) fn ordered(&mut self, Ordered { id, order }: &Ordered, at: Millis) {

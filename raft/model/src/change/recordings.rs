@@ -6,12 +6,12 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::record::{
-    CallRecord, CallRecordings, Dial, MAX_ORDER_IDS, MAX_PLANNED_RECORDINGS, NewRecording, Phase,
-    PlannedRecording, RecordedEnd, RecordedParty, RecordingOutcome, Side,
-};
+use crate::record::orders::MAX_ORDER_IDS;
 use crate::recording::{ActiveRecording, RecordingOrder, RecordingSource};
-use crate::{LegId, Millis, Name};
+use crate::{
+    CallRecord, CallRecordings, Dial, LegId, MAX_PLANNED_RECORDINGS, Millis, Name, NewRecording,
+    Phase, PlannedRecording, RecordedEnd, RecordedParty, RecordingOutcome, Side,
+};
 
 impl CallRecord {
     /// Starts a recording of an end, and returns its number. Returns `None` if that end is not connected,

@@ -3,13 +3,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::command::{CallChange, ScriptChange};
-use crate::record::program::{CallStatus, Dialect, Instructions, Origin, Program, Verb};
-use crate::record::{
-    CallRecord, Cause, Disposition, HangupBy, LegState, PartyFailure, Script, ScriptEnd,
-    ScriptStep, Side, user_of,
+use crate::program::{CallStatus, Dialect, Instructions, Origin, Program, Verb};
+use crate::{
+    CallChange, CallRecord, Cause, Disposition, HangupBy, LegState, Millis, Name, PartyFailure,
+    Script, ScriptChange, ScriptEnd, ScriptStep, Side, user_of,
 };
-use crate::{Millis, Name};
 
 impl CallRecord {
     /// Replaces the script, or gives an ordinary call one. It starts once the call's owner has

@@ -2,12 +2,11 @@
 
 use bytes::Bytes;
 
-use crate::command::{OfferAnswered, Pracked, Reinvited, Reinviting, Relocated, Updated};
-use crate::record::{
-    CallRecord, CseqShift, Exchange, LegId, LegRecord, LocalRequest, NewTarget, Offer, Reinvite,
-    Relocation, Sdp,
+use crate::{
+    CallRecord, CseqShift, Exchange, LegId, LegRecord, LocalRequest, Millis, NewTarget, Offer,
+    OfferAnswered, Phase, Pracked, Reinvite, Reinvited, Reinviting, Relocated, Relocation, Sdp,
+    Updated, limits,
 };
-use crate::{Millis, Phase, limits};
 
 impl LegRecord {
     /// Updates the remote target (RFC 3261 section 12.2.1.2).

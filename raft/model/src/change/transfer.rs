@@ -4,10 +4,9 @@ use std::ops::Range;
 
 use bytes::Bytes;
 
-use crate::Millis;
-use crate::record::{
-    AnswerId, CallRecord, ChargedParty, Dial, Dismissal, LegId, LegState, Link, Notice, Phase,
-    Refer, Referral, Sdp, Side, Transfer, TransferKind,
+use crate::{
+    AnswerId, CallRecord, ChargedParty, Dial, Dismissal, LegId, LegState, Link, Millis, Notice,
+    Phase, Refer, Referral, Sdp, Side, Transfer, TransferKind,
 };
 
 impl CallRecord {

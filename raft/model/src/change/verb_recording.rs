@@ -2,10 +2,9 @@
 //!
 //! Invariant: such a recording is active only while its verb runs, however that verb ends.
 
-use crate::Millis;
-use crate::record::program::{Gathered, Verb};
-use crate::record::{AudioOutcome, CallRecord, NewRecording, Script, ScriptStep, VerbRecording};
+use crate::program::{Gathered, Verb};
 use crate::recording::{RecordingSettings, RecordingSource};
+use crate::{AudioOutcome, CallRecord, Millis, NewRecording, Script, ScriptStep, VerbRecording};
 
 impl CallRecord {
     /// Starts the recording of the current verb, unless the call can have no further one.

@@ -8,14 +8,11 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::limit::Demand;
-use crate::record::{
-    AnswerId, BranchFailure, CallTerms, CancelCause, Cause, Dial, Dialog, Disposition, HangupBy,
-    LegId, Link, Notice, Presentation, SessionTimer, Target,
-};
 use crate::{
-    CallId, CallKey, Epoch, Exchange, Flow, Listener, LocalRequest, Millis, Name, NewTarget, Offer,
-    OfferAnswered, Pracked, Reinvited, Reinviting, Relocated, Step, TrunkAttempts, Updated,
-    UtcOffset,
+    AnswerId, BranchFailure, CallId, CallKey, CallTerms, CancelCause, Cause, Dial, Dialog,
+    Disposition, Epoch, Exchange, Flow, HangupBy, LegId, Link, Listener, LocalRequest, Millis,
+    Name, NewTarget, Notice, Offer, OfferAnswered, Pracked, Presentation, Reinvited, Reinviting,
+    Relocated, SessionTimer, Step, Target, TrunkAttempts, Updated, UtcOffset,
 };
 
 /// A change to one call. The slot's epoch fences it, and the step makes it idempotent.

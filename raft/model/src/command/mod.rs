@@ -6,17 +6,10 @@
 //! Commands for a call are in `call`. Tokens, alarms and rate decks have their commands next to
 //! their records. All others are here.
 
-mod call;
+pub(crate) mod call;
 mod program_limits;
-mod reply;
-mod session;
-
-pub use call::{
-    Accepted, Admit, Attempt, BranchFailed, CallChange, CallCommand, CalleeAnswer, Cancel, Closing,
-    Early, End, Fail, Ordered, ScriptChange, Surplus, Woken,
-};
-pub use reply::{CallGrant, Rejection, Reply};
-pub use session::{OfferAnswered, Pracked, Reinvited, Reinviting, Relocated, Updated};
+pub(crate) mod reply;
+pub(crate) mod session;
 
 use std::net::SocketAddr;
 
@@ -28,9 +21,9 @@ use crate::deck::DeckCommand;
 use crate::limit::{LeaseTokens, LimitConfig};
 use crate::number::NumberCommand;
 use crate::{
-    AddressScope, Aor, Binding, CdrId, CdrRange, ClusterId, ConfigVersion, Epoch, Format,
-    IdentifierKey, Incarnation, Listener, Millis, Name, NodeAddress, NodeId, NodeRole, SlotId,
-    TransferReason, TrunkIdentity, UserRecord,
+    AddressScope, Aor, Binding, CallCommand, CdrId, CdrRange, Closing, ClusterId, ConfigVersion,
+    Epoch, Format, IdentifierKey, Incarnation, Listener, Millis, Name, NodeAddress, NodeId,
+    NodeRole, SlotId, TransferReason, TrunkIdentity, UserRecord,
 };
 
 /// A command in the Raft log.

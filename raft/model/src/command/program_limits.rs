@@ -1,18 +1,14 @@
 //! Rejects the programs and documents that are too large for a command.
 
-use super::Rejection;
+use crate::audio::{MAX_SPEECH_BYTES, RepeatedSound, Sound, StreamSettings};
 use crate::conference::{ConferenceOrder, ConferenceSettings, MAX_MUSIC_SOUNDS, Music};
-use crate::limits;
-use crate::record::audio::{MAX_SPEECH_BYTES, RepeatedSound, Sound, StreamSettings};
-use crate::record::bytes_of_stream;
-use crate::record::program::{
-    Application, Endpoint, Instructions, MAX_METADATA_BYTES, MAX_PARTIES, MAX_URL_BYTES, MAX_VERBS,
-    Program, Verb,
+use crate::program::{
+    Application, DialedParty, Document, Endpoint, Instructions, MAX_COOKIE_BYTES, MAX_HINTS_BYTES,
+    MAX_LABEL_BYTES, MAX_METADATA_BYTES, MAX_PARTIES, MAX_PENDING_DIGITS, MAX_SCRIPT_BYTES,
+    MAX_STREAM_BYTES, MAX_URL_BYTES, MAX_VERBS, Program, Verb,
 };
-use crate::record::program::{
-    DialedParty, Document, MAX_COOKIE_BYTES, MAX_HINTS_BYTES, MAX_LABEL_BYTES, MAX_PENDING_DIGITS,
-    MAX_SCRIPT_BYTES, MAX_STREAM_BYTES,
-};
+use crate::record::script::bytes_of_stream;
+use crate::{Rejection, limits};
 
 impl Verb {
     /// Returns the limit that a document exceeds.

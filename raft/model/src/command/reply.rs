@@ -9,8 +9,7 @@ use crate::balance::Funds;
 use crate::deck::RatesId;
 use crate::limit::{LimitConfigError, LimitPermit, LimitRejection, TokenGrant};
 use crate::media::CallMedia;
-use crate::record::Phase;
-use crate::{CallId, CdrId, Epoch, Name, NodeAddress, NodeId, SlotId, Step};
+use crate::{CallId, CdrId, Epoch, Name, NodeAddress, NodeId, Phase, SlotId, Step};
 
 /// The outcome of a command. It is the same on every replica.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -7,8 +7,7 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::record::{Exchange, LegId, NewTarget};
-use crate::{Flow, Millis};
+use crate::{Exchange, Flow, LegId, Millis, NewTarget};
 
 /// A relayed re-INVITE.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

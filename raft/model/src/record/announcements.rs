@@ -8,11 +8,10 @@ use std::time::Duration;
 use holdline_types::audio::{Playback, PlaybackId, RepeatedSound, Sound, Tone};
 use serde::{Deserialize, Serialize};
 
+use crate::audio::AudioNeed;
 use crate::media::StreamKind;
 use crate::negotiation::MediaDescription;
-use crate::record::audio::AudioNeed;
-use crate::record::{CallRecord, Controller, LegId, Phase, Side, Target};
-use crate::{Millis, Name};
+use crate::{CallRecord, Controller, LegId, Millis, Name, Phase, Side, Target};
 
 /// The longest that an announcement is played. A warning may be cut off after this time.
 pub const MAX_ANNOUNCEMENT: Duration = Duration::from_secs(30);

@@ -9,8 +9,8 @@ pub use holdline_types::audio::{
     StreamSettings, Tone, Tracks,
 };
 
-use crate::record::program::Verb;
-use crate::record::{CallRecord, LegId, ScriptStep};
+use crate::program::Verb;
+use crate::{CallRecord, LegId, ScriptStep};
 
 /// What the switch must have set up with a party before it can play to it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -273,7 +273,7 @@ impl CallRecord {
             tenant: &self.admission.tenant,
             rate,
             answered_at: self.answer.as_ref().map(|answer| answer.at),
-            final_ms: late_ms(None).or(self.dismissal().map(super::Dismissal::rated_ms)),
+            final_ms: late_ms(None).or(self.dismissal().map(crate::Dismissal::rated_ms)),
         });
         let parties = self.charged().iter().filter_map(move |party| {
             let charge = &party.charge;

@@ -14,13 +14,10 @@ use sha2::{Digest as _, Sha256};
 use crate::hash::{fnv1a, fnv1a_extend};
 use crate::limit::{Demand, LimitPermit};
 use crate::negotiation::Fork;
-use crate::record::{
-    AddedFields, BranchFailure, Cause, Dialog, HangupBy, LegId, LegRecord, LegState, Relocation,
-    Side, Transfers,
-};
 use crate::{
-    CallId, CallIdentifiers, CallKey, CallTerms, CdrId, Epoch, Flow, Listener, Millis, Name, Step,
-    TrunkAttempts, UtcOffset,
+    AddedFields, BranchFailure, CallId, CallIdentifiers, CallKey, CallTerms, Cause, CdrId, Dialog,
+    Epoch, Flow, HangupBy, LegId, LegRecord, LegState, Listener, Millis, Name, Relocation, Side,
+    Step, Transfers, TrunkAttempts, UtcOffset,
 };
 
 /// Everything that a successor needs to continue a call.

@@ -7,11 +7,11 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-use crate::record::program::{Origin, Program};
-use crate::record::{
-    CallRecord, Cause, LegId, OwnerSpan, Relocation, RouteDecision, TransferKind, TrunkAttempts,
+use crate::program::{Origin, Program};
+use crate::{
+    CallId, CallRecord, Cause, CdrId, LegId, Millis, Name, OwnerSpan, Relocation, RouteDecision,
+    TransferKind, TrunkAttempts, UtcOffset,
 };
-use crate::{CallId, CdrId, Millis, Name, UtcOffset};
 
 /// The billing record of one finished call, of a further party of it, or of a surplus answer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

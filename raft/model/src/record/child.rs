@@ -4,10 +4,10 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::record::program::{
+use crate::program::{
     CallEventKind, Fetch, MAX_METADATA_BYTES, StatusCallback, is_application_header,
 };
-use crate::record::{CallRecord, ChargedParty, LegId};
+use crate::{CallRecord, ChargedParty, LegId};
 
 /// The maximum number of targets to which a party of a simultaneous `Dial` can fail over.
 pub const MAX_SPARE_TARGETS: usize = 4;

@@ -9,10 +9,9 @@ use std::ops::Range;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::Millis;
-use crate::record::{
-    CallRecord, Controller, EarlyState, Fallback, LegId, LegRecord, LegState, Phase, Side, Target,
-    Transfer, TransferKind,
+use crate::{
+    CallRecord, Controller, EarlyState, Fallback, LegId, LegRecord, LegState, Millis, Phase, Side,
+    Target, Transfer, TransferKind,
 };
 
 /// A party that the switch dials by itself, and connects to the opposite end of the call.

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::hash::fnv1a;
 use crate::limits::MAX_BILLED_ANSWERS;
-use crate::record::{CallRecord, CancelCause, Dialog, EndReason, HangupBy, LegId};
+use crate::{CallRecord, CancelCause, Dialog, EndReason, HangupBy, LegId};
 
 /// Identifies a 2xx to one of our INVITEs, and its retransmissions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -5,8 +5,7 @@ use std::net::SocketAddr;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::Flow;
-use crate::record::{Dialog, LegId, Offer, Reinvite, ReliableProvisional, Sdp, SessionState};
+use crate::{Dialog, Flow, LegId, Offer, Reinvite, ReliableProvisional, Sdp, SessionState};
 
 /// The state of a leg. An outbound leg whose INVITE has failed is removed from its call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -8,7 +8,7 @@ use std::borrow::Cow;
 
 use serde::{Deserialize, Deserializer, Serializer};
 
-use crate::record::{LegRecord, Sdp};
+use crate::{LegRecord, Sdp};
 
 pub(super) fn serialize<S: Serializer>(legs: &[LegRecord], to: S) -> Result<S::Ok, S::Error> {
     let mut previous: Option<&Sdp> = None;

@@ -8,10 +8,10 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use crate::number::PhoneNumber;
-use crate::record::{
-    CallRecord, CallTerms, Controller, Phase, Pricing, Rate, RouteDecision, TransferKind,
+use crate::{
+    CallRecord, CallTerms, Controller, Currency, Name, Phase, Pricing, Rate, RouteDecision,
+    TransferKind,
 };
-use crate::{Currency, Name};
 
 /// The terms of a call that follow from the number that it has dialed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -9,9 +9,8 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::media::Digit;
-use crate::record::program::{MAX_PENDING_DIGITS, Order};
-use crate::record::{CallRecord, LegId, LegRecord, LegState, Phase, Sdp, Side};
-use crate::{Millis, limits};
+use crate::program::{MAX_PENDING_DIGITS, Order};
+use crate::{CallRecord, LegId, LegRecord, LegState, Millis, Phase, Sdp, Side, limits};
 
 /// The number of order IDs that a call remembers, to recognize a repeated order.
 pub(crate) const MAX_ORDER_IDS: usize = 32;

@@ -7,11 +7,10 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::Millis;
+use crate::audio::AudioNeed;
 use crate::media::{Codec, StreamKind};
 use crate::negotiation::{DialogId, Fork, Negotiation};
-use crate::record::audio::AudioNeed;
-use crate::record::{CallRecord, Controller, LegId, LegRecord, Phase, Sdp, Target};
+use crate::{CallRecord, Controller, LegId, LegRecord, Millis, Phase, Sdp, Target};
 
 /// The early media that the switch may play to one caller, in total.
 pub const MAX_EARLY_MEDIA_MS: u64 = 60_000;

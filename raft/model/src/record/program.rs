@@ -12,8 +12,7 @@ use holdline_types::audio::{Recognition, RepeatedSound, StreamSettings};
 use serde::{Deserialize, Serialize};
 
 use crate::hash::Sha256Hash;
-use crate::record::{CallRecord, Cdr, Disposition, Phase, Side};
-use crate::{Aor, Name};
+use crate::{Aor, CallRecord, Cdr, Disposition, Name, Phase, Side};
 
 pub use crate::endpoint::{Dialect, Endpoint, HttpMethod, MAX_URL_BYTES, Origin};
 
@@ -103,7 +102,7 @@ impl CallStatus {
         }
     }
 
-    /// Returns the status of a child call after one of its [`super::ChargedParty::child_events`].
+    /// Returns the status of a child call after one of its [`crate::ChargedParty::child_events`].
     #[must_use]
     pub const fn after(event: CallEventKind) -> Self {
         match event {
@@ -425,8 +424,8 @@ pub struct CallerDetails {
     /// The number or user that has last forwarded the call.
     pub forwarded_from: Option<String>,
     /// Set if the call was verified by STIR/SHAKEN.
-    pub stir: Option<super::StirResult>,
-    /// See [`super::application_headers`].
+    pub stir: Option<crate::StirResult>,
+    /// See [`crate::application_headers`].
     pub headers: Vec<(String, String)>,
 }
 
@@ -536,7 +535,7 @@ pub struct Program {
     /// The client's own data, returned in every request and event.
     pub metadata: BTreeMap<String, String>,
     pub callback: Option<StatusCallback>,
-    pub script: super::Script,
+    pub script: crate::Script,
 }
 
 impl Program {
@@ -625,10 +624,10 @@ pub enum CallError {
     CallerId(String),
     /// The party cannot be routed, or a rule rejects it.
     #[error("{}", .0.text)]
-    Unroutable(super::Cause),
+    Unroutable(crate::Cause),
     /// A limit, a balance or a suspension rejects the call.
     #[error("{}", .cause.text)]
-    Limited { cause: super::Cause, retry_after_ms: Option<u64> },
+    Limited { cause: crate::Cause, retry_after_ms: Option<u64> },
     #[error("the idempotency key was already used for a different request")]
     KeyReused,
     #[error("the call does not exist, or has ended")]
@@ -658,7 +657,7 @@ pub struct Fetch {
     pub metadata: BTreeMap<String, String>,
     pub caller: Option<Box<CallerDetails>>,
     /// With `dialed`, the child call that it reports. Otherwise, the one that is being screened.
-    pub child: Option<super::ChildCall>,
+    pub child: Option<crate::ChildCall>,
     /// Set for the `action` of a `Dial`.
     pub dialed: Option<DialOutcome>,
     /// Set for the `action` of a `Gather` or `Record`.

@@ -5,14 +5,13 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::record::audio::{Playback, PlaybackId, RepeatedSound};
-use crate::record::program::Dialect;
-use crate::record::{CallRecord, LegId, LegRecord, Phase, Script, Side, Target};
+use crate::audio::{Playback, PlaybackId, RepeatedSound};
+use crate::program::Dialect;
 use crate::recording::{
     ActiveRecording, ActiveRecordings, RecordingId, RecordingOrder, RecordingSettings,
     RecordingSource, Subject,
 };
-use crate::{Aor, Name, limits};
+use crate::{Aor, CallRecord, LegId, LegRecord, Name, Phase, Script, Side, Target, limits};
 
 /// The maximum number of recordings that are planned with one party or admission: two for each target, and
 /// those of the caller, the application, the dialed number and the API request.

@@ -9,21 +9,17 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use crate::audio::{AudioNeed, MAX_CALL_STREAMS, RepeatedSound, Sound, Stream, StreamSettings};
 use crate::conference::{ConferenceId, JoinSettings, Music};
-use crate::record::audio::{
-    AudioNeed, MAX_CALL_STREAMS, RepeatedSound, Sound, Stream, StreamSettings,
-};
-use crate::record::program::{
-    Application, CallStatus, Destination, DialOutcome, DialVerb, Endpoint, FETCH_TIMEOUT, Fetch,
-    Instructions, MAX_FETCHES, MAX_STEPS, Origin, Program, Verb,
-};
-use crate::record::program::{DialedParty, Document, Gathered};
-use crate::record::{
-    CallRecord, CancelCause, Cause, Controller, Disposition, EndReason, HangupBy, LegId, Phase,
-    Side,
+use crate::program::{
+    Application, CallStatus, Destination, DialOutcome, DialVerb, DialedParty, Document, Endpoint,
+    FETCH_TIMEOUT, Fetch, Gathered, Instructions, MAX_FETCHES, MAX_STEPS, Origin, Program, Verb,
 };
 use crate::recording::RecordingSettings;
-use crate::{CallId, Millis, Name, limits};
+use crate::{
+    CallId, CallRecord, CancelCause, Cause, Controller, Disposition, EndReason, HangupBy, LegId,
+    Millis, Name, Phase, Side, limits,
+};
 
 /// The status of a call whose application has failed.
 const BAD_GATEWAY: u16 = 502;
@@ -687,7 +683,7 @@ impl Script {
         at: Millis,
     ) {
         let dialed = self.dialed.iter().find(|(_, position)| *position == party);
-        let child = dialed.map(|(first, _)| super::ChildCall::number_of(*first));
+        let child = dialed.map(|(first, _)| crate::ChildCall::number_of(*first));
         let party =
             self.dial().and_then(|dial| Some(dial.parties.get(usize::from(party))?.to.clone()));
         match self.dial().and_then(|dial| dial.action.clone()) {

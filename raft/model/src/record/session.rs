@@ -3,8 +3,7 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::record::LegId;
-use crate::{Flow, Millis};
+use crate::{Flow, LegId, Millis};
 
 /// The in-dialog state of a leg.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

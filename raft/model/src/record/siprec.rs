@@ -7,8 +7,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::record::{CallRecord, LegId, LegRecord, LegState, Target};
-use crate::{Millis, Step, limits};
+use crate::{CallRecord, LegId, LegRecord, LegState, Millis, Step, Target, limits};
 
 /// The maximum number of sessions in a record. The oldest that have ended are dropped first.
 const MAX_SESSIONS: usize = 16;

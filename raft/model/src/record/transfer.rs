@@ -12,11 +12,10 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::limit::Demand;
-use crate::record::{
-    Admission, CallRecord, Controller, Dialog, Fallback, LegId, LegRecord, LegState, LocalRequest,
-    Phase, RouteDecision, Side, Target,
+use crate::{
+    Admission, CallRecord, Controller, Dialog, Epoch, Fallback, LegId, LegRecord, LegState,
+    LocalRequest, Millis, Name, Phase, RouteDecision, Side, Target,
 };
-use crate::{Epoch, Millis, Name};
 
 /// The request of a party for which a [`crate::Dial`] is made.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -134,7 +133,7 @@ pub struct ChargedParty {
     /// [`crate::MAX_SPARE_TARGETS`].
     pub spare: Vec<Target>,
     /// Set for the party of a `Dial`.
-    pub child: Option<Box<super::ChildCall>>,
+    pub child: Option<Box<crate::ChildCall>>,
     /// The time at which dialing was proposed.
     pub started_at: Millis,
     /// The epoch of the slot at that time.
