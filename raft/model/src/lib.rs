@@ -17,6 +17,7 @@ pub mod ban;
 mod bounded;
 mod calendar;
 mod change;
+mod cluster;
 mod command;
 mod criteria;
 pub mod deck;
@@ -37,7 +38,6 @@ mod qualified_name;
 mod record;
 pub mod recording;
 pub mod rejected;
-pub mod replica_check;
 mod resolution;
 mod standalone;
 mod state;
@@ -50,6 +50,15 @@ mod wait;
 pub use aor::{Aor, InvalidAor};
 pub use bounded::{bounded, bounded_number};
 pub use calendar::Calendar;
+pub use cluster::command::{
+    AdmitNode, FormCluster, NodeUp, PreferredOwnerChange, RemoveNode, SetDraining, SetFailed,
+    SetFormat, SetManualPromotion, SetPreferredOwners, SlotMove, TransferSlots,
+};
+pub use cluster::node::{AddressScope, Listener, NodeRecord, NodeRole, Removal};
+pub use cluster::record::ClusterRecord;
+pub use cluster::replica_check;
+pub use cluster::roster::{MemberState, Roster, RosterEntry};
+pub use cluster::slot::{OwnerSpan, SlotRecord, TransferReason};
 pub use command::call::{
     Accepted, Admit, Attempt, BranchFailed, CallChange, CallCommand, CalleeAnswer, Cancel, Closing,
     Early, End, Fail, Ordered, ScriptChange, Surplus, Woken,
@@ -57,10 +66,8 @@ pub use command::call::{
 pub use command::reply::{CallGrant, Rejection, Reply};
 pub use command::session::{OfferAnswered, Pracked, Reinvited, Reinviting, Relocated, Updated};
 pub use command::{
-    AdmitNode, BindingChange, CdrCommand, Command, ConfirmConfig, FormCluster, LimitTick, NodeUp,
-    PreferredOwnerChange, PurgeCdrs, PutUser, Register, RegisterBounds, RemoveBindings, RemoveNode,
-    RemoveUser, ResetLimits, SetConfig, SetDraining, SetFailed, SetFormat, SetManualPromotion,
-    SetPreferredOwners, SetTrunk, SlotMove, SweepBindings, TransferSlots,
+    BindingChange, CdrCommand, Command, ConfirmConfig, LimitTick, PurgeCdrs, PutUser, Register,
+    RegisterBounds, RemoveBindings, RemoveUser, ResetLimits, SetConfig, SetTrunk, SweepBindings,
 };
 pub use criteria::{CallCriteria, DialedAs, InvalidStatusPattern, SearchedCall, StatusPattern};
 pub use holdline_types::{
@@ -90,7 +97,6 @@ pub use record::cdr_cursor::{
 pub use record::cdr_range::{CdrRange, LostCdrs};
 pub use record::cdr_retention::{Ancestor, CdrCutoff, CdrRetention, PendingRetention};
 pub use record::child::{ChildCall, MAX_SPARE_TARGETS, application_headers};
-pub use record::cluster::ClusterRecord;
 pub use record::config::ConfigVersion;
 pub use record::dialing::{BranchFailure, Dial};
 pub use record::dialog::{CseqShift, Dialog, Side};
@@ -102,7 +108,6 @@ pub use record::location::{
     Binding, BindingBytes, FormerContact, LocationRecord, PushAddress, RegistrarTotals,
     SleepingDevice,
 };
-pub use record::node::{AddressScope, Listener, NodeRecord, NodeRole, Removal};
 pub use record::number::{Fallback, NumberForward, NumberTerms, SideCharge};
 pub use record::orders::{Orders, PendingDigit};
 pub use record::outage::{Outage, ServiceHistory};
@@ -112,7 +117,6 @@ pub use record::recordings::{
     CallRecordings, MAX_PLANNED_RECORDINGS, NewRecording, PlannedRecording, RecordedEnd,
     RecordedParty, RecordingOutcome,
 };
-pub use record::roster::{MemberState, Roster, RosterEntry};
 pub use record::script::{
     AudioOutcome, Collecting, PartyFailure, Screening, Script, ScriptAudio, ScriptEnd, ScriptStep,
     VerbRecording,
@@ -122,7 +126,6 @@ pub use record::session::{
     Exchange, LocalRequest, NewTarget, Offer, Reinvite, ReliableProvisional, SessionState,
 };
 pub use record::siprec::{MetadataParty, RecorderSession, Setback, Siprec};
-pub use record::slot::{OwnerSpan, SlotRecord, TransferReason};
 pub use record::stir::{Attestation, StirResult, Verification};
 pub use record::terms::{CallTerms, DialogKeepalive, RouteDecision, TrunkTerms, Trust};
 pub use record::transfer::{
