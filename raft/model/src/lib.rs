@@ -12,7 +12,6 @@
 
 pub mod access;
 pub mod alarm;
-mod aor;
 pub mod ban;
 mod bounded;
 mod calendar;
@@ -44,10 +43,9 @@ mod state;
 pub mod stream;
 pub mod tenant;
 mod url;
-pub mod user_import;
+mod user;
 mod wait;
 
-pub use aor::{Aor, InvalidAor};
 pub use bounded::{bounded, bounded_number};
 pub use calendar::Calendar;
 pub use cluster::command::{
@@ -66,8 +64,7 @@ pub use command::call::{
 pub use command::reply::{CallGrant, Rejection, Reply};
 pub use command::session::{OfferAnswered, Pracked, Reinvited, Reinviting, Relocated, Updated};
 pub use command::{
-    BindingChange, CdrCommand, Command, ConfirmConfig, LimitTick, PurgeCdrs, PutUser, Register,
-    RegisterBounds, RemoveBindings, RemoveUser, ResetLimits, SetConfig, SetTrunk, SweepBindings,
+    CdrCommand, Command, ConfirmConfig, LimitTick, PurgeCdrs, ResetLimits, SetConfig, SetTrunk,
 };
 pub use criteria::{CallCriteria, DialedAs, InvalidStatusPattern, SearchedCall, StatusPattern};
 pub use holdline_types::{
@@ -104,10 +101,6 @@ pub use record::end_reason::{Cause, EndReason};
 pub use record::history::{HistoryKind, HistoryRecord};
 pub use record::late::{AnswerId, LateAnswers};
 pub use record::leg::{AckBody, EarlyState, LegPath, LegRecord, LegState, Relocation};
-pub use record::location::{
-    Binding, BindingBytes, FormerContact, LocationRecord, PushAddress, RegistrarTotals,
-    SleepingDevice,
-};
 pub use record::number::{Fallback, NumberForward, NumberTerms, SideCharge};
 pub use record::orders::{Orders, PendingDigit};
 pub use record::outage::{Outage, ServiceHistory};
@@ -134,7 +127,6 @@ pub use record::transfer::{
 };
 pub use record::trunk::{DisabledTrunk, DisabledTrunks, TrunkDirection, TrunkIdentity};
 pub use record::trunk_registration::{RegistrationId, SetTrunkRegistration, TrunkRegistration};
-pub use record::user::{UserCount, UserRecord};
 pub use record::{announcements, audio, balance, conference, media, negotiation, program};
 pub use resolution::Resolution;
 pub use standalone::{
@@ -143,4 +135,14 @@ pub use standalone::{
 };
 pub use state::{ExpiredCall, State};
 pub use url::url_origin;
+pub use user::aor::{Aor, InvalidAor};
+pub use user::command::{
+    BindingChange, PutUser, Register, RegisterBounds, RemoveBindings, RemoveUser, SweepBindings,
+};
+pub use user::import as user_import;
+pub use user::location::{
+    Binding, BindingBytes, FormerContact, LocationRecord, PushAddress, RegistrarTotals,
+    SleepingDevice,
+};
+pub use user::record::{UserCount, UserRecord};
 pub use wait::{WaitQueue, WaitReport};
