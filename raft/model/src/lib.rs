@@ -24,7 +24,6 @@ pub mod delivery;
 pub mod duration;
 mod endpoint;
 pub mod event;
-pub mod holders;
 pub mod isolated;
 mod keyed;
 pub mod limit;
@@ -42,6 +41,7 @@ mod standalone;
 mod state;
 pub mod stream;
 pub mod tenant;
+mod trunk;
 mod url;
 mod user;
 mod wait;
@@ -64,7 +64,7 @@ pub use command::call::{
 pub use command::reply::{CallGrant, Rejection, Reply};
 pub use command::session::{OfferAnswered, Pracked, Reinvited, Reinviting, Relocated, Updated};
 pub use command::{
-    CdrCommand, Command, ConfirmConfig, LimitTick, PurgeCdrs, ResetLimits, SetConfig, SetTrunk,
+    CdrCommand, Command, ConfirmConfig, LimitTick, PurgeCdrs, ResetLimits, SetConfig,
 };
 pub use criteria::{CallCriteria, DialedAs, InvalidStatusPattern, SearchedCall, StatusPattern};
 pub use holdline_types::{
@@ -125,8 +125,6 @@ pub use record::transfer::{
     Charge, ChargedParty, Dismissal, Link, Notice, Refer, Referral, Transfer, TransferKind,
     Transfers,
 };
-pub use record::trunk::{DisabledTrunk, DisabledTrunks, TrunkDirection, TrunkIdentity};
-pub use record::trunk_registration::{RegistrationId, SetTrunkRegistration, TrunkRegistration};
 pub use record::{announcements, audio, balance, conference, media, negotiation, program};
 pub use resolution::Resolution;
 pub use standalone::{
@@ -134,6 +132,8 @@ pub use standalone::{
     SubscriptionEnd, SubscriptionState, Watch, WatchedDialog, WatchedState,
 };
 pub use state::{ExpiredCall, State};
+pub use trunk::registration::{RegistrationId, SetTrunkRegistration, TrunkRegistration};
+pub use trunk::{DisabledTrunk, DisabledTrunks, SetTrunk, TrunkDirection, TrunkIdentity, holders};
 pub use url::url_origin;
 pub use user::aor::{Aor, InvalidAor};
 pub use user::command::{

@@ -20,8 +20,8 @@ use crate::number::NumberCommand;
 use crate::{
     AdmitNode, CallCommand, CdrId, CdrRange, Closing, ConfigVersion, FormCluster, Millis, Name,
     NodeId, NodeUp, PutUser, Register, RemoveBindings, RemoveNode, RemoveUser, SetDraining,
-    SetFailed, SetFormat, SetManualPromotion, SetPreferredOwners, SweepBindings, TransferSlots,
-    TrunkIdentity,
+    SetFailed, SetFormat, SetManualPromotion, SetPreferredOwners, SetTrunk, SweepBindings,
+    TransferSlots, TrunkIdentity,
 };
 
 /// A command in the Raft log.
@@ -164,18 +164,6 @@ pub struct ResetLimits {
 pub struct LimitTick {
     /// The proposing node.
     pub node: NodeId,
-    /// The proposer's time.
-    pub at: Millis,
-}
-
-/// Enables or disables a trunk on all nodes. The setting survives restarts, and
-/// the trunk does not have to exist in the configuration.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SetTrunk {
-    /// The name of the trunk, at most [`crate::limits::MAX_NAME_BYTES`].
-    pub trunk: Name,
-    /// The calls that are stopped, or `None` to enable the trunk.
-    pub disabled: Option<crate::TrunkDirection>,
     /// The proposer's time.
     pub at: Millis,
 }

@@ -37,5 +37,3 @@ pub(crate) mod siprec;
 pub(crate) mod stir;
 pub(crate) mod terms;
 pub(crate) mod transfer;
-pub(crate) mod trunk;
-pub(crate) mod trunk_registration;

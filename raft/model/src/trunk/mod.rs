@@ -1,5 +1,8 @@
 //! The identity of trunks, and the trunks that administrators have disabled.
 
+pub mod holders;
+pub(crate) mod registration;
+
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -92,4 +95,16 @@ impl DisabledTrunks {
         trunks.extend(renamed);
         trunks.sort_by(|a, b| a.trunk.cmp(&b.trunk));
     }
+}
+
+/// Enables or disables a trunk on all nodes. The setting survives restarts, and
+/// the trunk does not have to exist in the configuration.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SetTrunk {
+    /// The name of the trunk, at most [`crate::limits::MAX_NAME_BYTES`].
+    pub trunk: Name,
+    /// The calls that are stopped, or `None` to enable the trunk.
+    pub disabled: Option<TrunkDirection>,
+    /// The proposer's time.
+    pub at: Millis,
 }
