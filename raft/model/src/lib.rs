@@ -63,9 +63,7 @@ pub use command::call::{
 };
 pub use command::reply::{CallGrant, Rejection, Reply};
 pub use command::session::{OfferAnswered, Pracked, Reinvited, Reinviting, Relocated, Updated};
-pub use command::{
-    CdrCommand, Command, ConfirmConfig, LimitTick, PurgeCdrs, ResetLimits, SetConfig,
-};
+pub use command::{CdrCommand, Command, ConfirmConfig, PurgeCdrs, SetConfig};
 pub use criteria::{CallCriteria, DialedAs, InvalidStatusPattern, SearchedCall, StatusPattern};
 pub use holdline_types::{
     CallId, CallIdentifier, CallIdentifiers, CallKey, CdrId, CertificatePolicy, CertifiedNode,
@@ -77,6 +75,7 @@ pub use holdline_types::{
     normalized, persistent, plain, plural,
 };
 pub use keyed::{Keyed, KeyedRecords, Keyspace};
+pub use limit::command::{LimitTick, ResetLimits};
 pub use record::added_fields::AddedFields;
 pub use record::attempt::{TrunkAttempt, TrunkAttempts};
 pub use record::call::{

@@ -18,10 +18,10 @@ use crate::deck::DeckCommand;
 use crate::limit::{LeaseTokens, LimitConfig};
 use crate::number::NumberCommand;
 use crate::{
-    AdmitNode, CallCommand, CdrId, CdrRange, Closing, ConfigVersion, FormCluster, Millis, Name,
-    NodeId, NodeUp, PutUser, Register, RemoveBindings, RemoveNode, RemoveUser, SetDraining,
-    SetFailed, SetFormat, SetManualPromotion, SetPreferredOwners, SetTrunk, SweepBindings,
-    TransferSlots, TrunkIdentity,
+    AdmitNode, CallCommand, CdrId, CdrRange, Closing, ConfigVersion, FormCluster, LimitTick,
+    Millis, Name, NodeId, NodeUp, PutUser, Register, RemoveBindings, RemoveNode, RemoveUser,
+    ResetLimits, SetDraining, SetFailed, SetFormat, SetManualPromotion, SetPreferredOwners,
+    SetTrunk, SweepBindings, TransferSlots, TrunkIdentity,
 };
 
 /// A command in the Raft log.
@@ -143,29 +143,6 @@ impl From<CallCommand> for Command {
             Self::ClosingCall(command)
         }
     }
-}
-
-/// Refills the bucket of a class and of its descendants, or all buckets. The bound of rate × time +
-/// burst starts again from this point.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ResetLimits {
-    /// The class or per-key limit to refill, or `None` for all.
-    pub class: Option<Name>,
-    /// The proposer's time.
-    pub at: Millis,
-}
-
-/// Advances the clock of the buckets.
-///
-/// The leader proposes this while any bucket is not full, so that buckets refill in an idle cluster
-/// too. That in turn lets apply bound how far any one entry may advance the clock
-/// (`raft/limit/src/clock.rs`).
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct LimitTick {
-    /// The proposing node.
-    pub node: NodeId,
-    /// The proposer's time.
-    pub at: Millis,
 }
 
 /// Activates a new configuration version atomically, together with the settings from it that apply

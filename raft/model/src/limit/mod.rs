@@ -5,6 +5,7 @@
 //! millisecond, so no floating-point error can accumulate.
 
 mod allowance;
+pub(crate) mod command;
 mod config;
 mod customer;
 mod error;
