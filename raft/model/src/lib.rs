@@ -18,6 +18,7 @@ mod calendar;
 mod change;
 mod cluster;
 mod command;
+mod config;
 mod criteria;
 pub mod deck;
 pub mod delivery;
@@ -63,7 +64,8 @@ pub use command::call::{
 };
 pub use command::reply::{CallGrant, Rejection, Reply};
 pub use command::session::{OfferAnswered, Pracked, Reinvited, Reinviting, Relocated, Updated};
-pub use command::{CdrCommand, Command, ConfirmConfig, PurgeCdrs, SetConfig};
+pub use command::{CdrCommand, Command, PurgeCdrs};
+pub use config::{ConfigVersion, ConfirmConfig, SetConfig};
 pub use criteria::{CallCriteria, DialedAs, InvalidStatusPattern, SearchedCall, StatusPattern};
 pub use holdline_types::{
     CallId, CallIdentifier, CallIdentifiers, CallKey, CdrId, CertificatePolicy, CertifiedNode,
@@ -93,7 +95,6 @@ pub use record::cdr_cursor::{
 pub use record::cdr_range::{CdrRange, LostCdrs};
 pub use record::cdr_retention::{Ancestor, CdrCutoff, CdrRetention, PendingRetention};
 pub use record::child::{ChildCall, MAX_SPARE_TARGETS, application_headers};
-pub use record::config::ConfigVersion;
 pub use record::dialing::{BranchFailure, Dial};
 pub use record::dialog::{CseqShift, Dialog, Side};
 pub use record::end_reason::{Cause, EndReason};
