@@ -45,7 +45,7 @@ pub struct SetConfig {
     /// The tenants that the new version defines.
     pub tenants: crate::access::DefinedTenants,
     /// The spend limits of the new version, by tenant.
-    pub spend_limits: std::collections::BTreeMap<Name, crate::balance::SpendLimits>,
+    pub spend_limits: std::collections::BTreeMap<Name, crate::money::account::SpendLimits>,
     /// The trunks of the new version, in document order, for recognizing renamed ones.
     pub trunks: Vec<TrunkIdentity>,
     /// The CDR retention of the new version in milliseconds, or 0 to keep CDRs forever.

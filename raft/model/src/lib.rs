@@ -12,6 +12,7 @@
 
 pub mod access;
 pub mod alarm;
+pub mod balance;
 pub mod ban;
 mod bounded;
 mod calendar;
@@ -29,6 +30,7 @@ pub mod isolated;
 mod keyed;
 pub mod limit;
 pub mod limits;
+mod money;
 pub mod number;
 pub mod privacy;
 pub mod prompt;
@@ -78,6 +80,7 @@ pub use holdline_types::{
 };
 pub use keyed::{Keyed, KeyedRecords, Keyspace};
 pub use limit::command::{LimitTick, ResetLimits};
+pub use money::rate::{Pricing, Rate};
 pub use record::added_fields::AddedFields;
 pub use record::attempt::{TrunkAttempt, TrunkAttempts};
 pub use record::call::{
@@ -105,7 +108,7 @@ pub use record::number::{Fallback, NumberForward, NumberTerms, SideCharge};
 pub use record::orders::{Orders, PendingDigit};
 pub use record::outage::{Outage, ServiceHistory};
 pub use record::own_audio::{MAX_EARLY_MEDIA_MS, OwnAudio};
-pub use record::rating::{Pricing, Rate, Rating};
+pub use record::rating::Rating;
 pub use record::recordings::{
     CallRecordings, MAX_PLANNED_RECORDINGS, NewRecording, PlannedRecording, RecordedEnd,
     RecordedParty, RecordingOutcome,
@@ -125,7 +128,7 @@ pub use record::transfer::{
     Charge, ChargedParty, Dismissal, Link, Notice, Refer, Referral, Transfer, TransferKind,
     Transfers,
 };
-pub use record::{announcements, audio, balance, conference, media, negotiation, program};
+pub use record::{announcements, audio, conference, media, negotiation, program};
 pub use resolution::Resolution;
 pub use standalone::{
     StandaloneChange, StandaloneCommand, StandaloneRecord, Subscription, SubscriptionBounds,

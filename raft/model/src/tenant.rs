@@ -13,9 +13,9 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::balance::SpendLimits;
 use crate::delivery::WebhookFilter;
 use crate::limit::Capacity;
+use crate::money::account::SpendLimits;
 use crate::{Currency, Keyed, Keyspace, Millis, Money, Name};
 
 pub use crate::qualified_name::{qualified, unqualified};

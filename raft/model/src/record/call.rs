@@ -75,7 +75,7 @@ pub struct CallRecord {
     /// Set once a target has answered without being connected, or may still do so at a tenant's expense.
     pub late: Option<Box<crate::LateAnswers>>,
     /// Set while a tenant with spend limits pays for the call, or for an unsettled target.
-    pub funds: Option<Box<crate::balance::Funds>>,
+    pub funds: Option<Box<crate::record::funds::Funds>>,
     /// Set if the call's media is relayed. A tombstone keeps it to repeat its SDP, but its ports are
     /// free.
     pub media: Option<Arc<crate::media::CallMedia>>,
