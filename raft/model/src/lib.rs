@@ -19,6 +19,7 @@ mod calendar;
 mod change;
 mod cluster;
 mod command;
+pub mod conference;
 mod config;
 mod criteria;
 pub mod deck;
@@ -128,7 +129,7 @@ pub use record::transfer::{
     Charge, ChargedParty, Dismissal, Link, Notice, Refer, Referral, Transfer, TransferKind,
     Transfers,
 };
-pub use record::{announcements, audio, conference, media, negotiation, program};
+pub use record::{announcements, audio, media, negotiation, program};
 pub use resolution::Resolution;
 pub use standalone::{
     StandaloneChange, StandaloneCommand, StandaloneRecord, Subscription, SubscriptionBounds,

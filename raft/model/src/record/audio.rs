@@ -9,6 +9,7 @@ pub use holdline_types::audio::{
     StreamSettings, Tone, Tracks,
 };
 
+use crate::conference::{Mixed, Music, Seat};
 use crate::program::Verb;
 use crate::{CallRecord, LegId, ScriptStep};
 
@@ -98,5 +99,35 @@ impl CallRecord {
         let is_wanted = script.audio.as_ref()?.typed.is_some() || !script.exit_keys().is_empty();
         let gathered = self.listener().filter(|_| is_wanted);
         gathered.or_else(|| Some(self.open_streams().next()?.leg))
+    }
+}
+
+impl Seat {
+    /// Adds the conference to the plan of the participant's call. The call's own playbacks, such as the
+    /// low balance warning, take precedence over an announcement, and that over the music.
+    pub fn add_to(&self, plan: &mut AudioPlan, record: &CallRecord) {
+        // The record and the seat may have been read on either side of an entry.
+        let is_current = record.conferring().is_some_and(|(number, _)| number == self.number);
+        let program = record.program.as_deref().filter(|_| is_current);
+        let leg = record.listener().filter(|leg| plan.legs.iter().any(|own| own.leg == *leg));
+        let Some((program, leg)) = program.zip(leg) else { return };
+        let mixed = Mixed { conference: self.conference, leg, is_muted: self.is_muted };
+        plan.mixed = self.music().is_none().then_some(mixed);
+        let (number, music) = match (&self.announcement, self.music()) {
+            (Some((number, announcement)), _) => (*number, announcement),
+            (None, Some(music)) => (self.music_playback, music),
+            (None, None) => return,
+        };
+        let mut sounds = music.sounds(record.sounds().and_then(|own| own.hold_music.as_ref()));
+        if self.announcement.is_none() {
+            let Some(last) = sounds.last_mut() else { return };
+            last.times = 0;
+        }
+        let is_configured = *music == Music::Default;
+        let tenant = if is_configured { plan.tenant.clone() } else { program.tenant.clone() };
+        if plan.playbacks.iter().all(|other| other.to != leg) {
+            let id = self.playback_id(number);
+            plan.playbacks.push(Playback { id, to: leg, tenant, sounds, stops_at_digit: false });
+        }
     }
 }

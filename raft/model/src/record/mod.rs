@@ -10,7 +10,6 @@ pub(crate) mod cdr_cursor;
 pub(crate) mod cdr_range;
 pub(crate) mod cdr_retention;
 pub(crate) mod child;
-pub mod conference;
 pub(crate) mod dialing;
 pub(crate) mod dialog;
 pub(crate) mod end_reason;

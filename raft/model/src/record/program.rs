@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 use crate::hash::Sha256Hash;
 use crate::{Aor, CallRecord, Cdr, Disposition, Name, Phase, Side};
 
+pub use crate::conference::MAX_LABEL_BYTES;
 pub use crate::endpoint::{Dialect, Endpoint, HttpMethod, MAX_URL_BYTES, Origin};
 
 /// The maximum number of verbs in one document.
@@ -32,8 +33,6 @@ pub const MAX_SCRIPT_BYTES: usize = 192 << 10;
 pub const MAX_STREAM_BYTES: usize = 8 << 10;
 /// The maximum size of the hints of a `Gather`, in bytes.
 pub const MAX_HINTS_BYTES: usize = 1_024;
-/// The maximum length of the name of a conference, and of the label of a participant, in bytes.
-pub const MAX_LABEL_BYTES: usize = 128;
 /// The longest time between the answer of a party that is screened and its connection.
 pub const MAX_SCREENING: Duration = Duration::from_secs(120);
 /// The maximum size of a document, in bytes.

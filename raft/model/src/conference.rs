@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use holdline_types::audio::{AudioPlan, Playback, PlaybackId, RepeatedSound, Sound, Tone};
+use holdline_types::audio::{PlaybackId, RepeatedSound, Sound, Tone};
 pub use holdline_types::conference::{
     ConferenceId, InvalidConferenceId, MAX_PARTICIPANTS, MixPlan, Mixed, Voice,
 };
@@ -12,10 +12,12 @@ use sha2::{Digest as _, Sha256};
 
 use crate::endpoint::{Dialect, Endpoint, HttpMethod};
 use crate::recording::{ActiveRecordings, RecordingId, RecordingOrder, RecordingSettings, Subject};
-use crate::{CallId, CallRecord, ClockReading, Keyed, Keyspace, Millis, Name};
+use crate::{CallId, ClockReading, Keyed, Keyspace, Millis, Name};
 
+/// The maximum length of the name of a conference, and of the label of a participant, in bytes.
+pub const MAX_LABEL_BYTES: usize = 128;
 /// The maximum length of a conference's name and of a participant's label, in bytes.
-pub const MAX_CONFERENCE_NAME_BYTES: usize = crate::program::MAX_LABEL_BYTES;
+pub const MAX_CONFERENCE_NAME_BYTES: usize = MAX_LABEL_BYTES;
 /// The maximum number of sounds in [`Music::Sounds`].
 pub const MAX_MUSIC_SOUNDS: usize = 4;
 /// The maximum number of a tenant's conferences that no call has joined yet.
@@ -452,34 +454,6 @@ impl Seat {
         let music = self.music().map(|_| self.music_playback);
         let announcement = self.announcement.as_ref().map(|(number, _)| *number);
         music.into_iter().chain(announcement).map(|number| self.playback_id(number))
-    }
-
-    /// Adds the conference to the plan of the participant's call. The call's own playbacks, such as the
-    /// low balance warning, take precedence over an announcement, and that over the music.
-    pub fn add_to(&self, plan: &mut AudioPlan, record: &CallRecord) {
-        // The record and the seat may have been read on either side of an entry.
-        let is_current = record.conferring().is_some_and(|(number, _)| number == self.number);
-        let program = record.program.as_deref().filter(|_| is_current);
-        let leg = record.listener().filter(|leg| plan.legs.iter().any(|own| own.leg == *leg));
-        let Some((program, leg)) = program.zip(leg) else { return };
-        let mixed = Mixed { conference: self.conference, leg, is_muted: self.is_muted };
-        plan.mixed = self.music().is_none().then_some(mixed);
-        let (number, music) = match (&self.announcement, self.music()) {
-            (Some((number, announcement)), _) => (*number, announcement),
-            (None, Some(music)) => (self.music_playback, music),
-            (None, None) => return,
-        };
-        let mut sounds = music.sounds(record.sounds().and_then(|own| own.hold_music.as_ref()));
-        if self.announcement.is_none() {
-            let Some(last) = sounds.last_mut() else { return };
-            last.times = 0;
-        }
-        let is_configured = *music == Music::Default;
-        let tenant = if is_configured { plan.tenant.clone() } else { program.tenant.clone() };
-        if plan.playbacks.iter().all(|other| other.to != leg) {
-            let id = self.playback_id(number);
-            plan.playbacks.push(Playback { id, to: leg, tenant, sounds, stops_at_digit: false });
-        }
     }
 
     /// Follows the end of a playback. Music that has failed is replaced by the default.
