@@ -46,6 +46,7 @@ mod state;
 pub mod stream;
 pub mod tenant;
 mod trunk;
+mod uri;
 mod url;
 mod user;
 mod wait;
@@ -88,10 +89,7 @@ pub use record::call::{
     Admission, AnswerState, CallRecord, CancelCause, Controller, EndState, Phase, Presentation,
     SessionTimer, Target,
 };
-pub use record::cdr::{
-    Cdr, CdrDetails, CdrProgram, Disposition, HangupBy, InvalidPattern, NumberPattern,
-    plain_number, user_of,
-};
+pub use record::cdr::{Cdr, CdrDetails, CdrProgram, InvalidPattern, NumberPattern};
 pub use record::cdr_cursor::{
     CdrCursor, CdrFilter, CursorChange, CursorCommand, CursorKind, CursorStart, PlannedBatch,
     Quarantine, RejectedCdr,
@@ -108,6 +106,7 @@ pub use record::leg::{AckBody, EarlyState, LegPath, LegRecord, LegState, Relocat
 pub use record::number::{Fallback, NumberForward, NumberTerms, SideCharge};
 pub use record::orders::{Orders, PendingDigit};
 pub use record::outage::{Outage, ServiceHistory};
+pub use record::outcome::{Disposition, HangupBy};
 pub use record::own_audio::{MAX_EARLY_MEDIA_MS, OwnAudio};
 pub use record::rating::Rating;
 pub use record::recordings::{
@@ -138,6 +137,7 @@ pub use standalone::{
 pub use state::{ExpiredCall, State};
 pub use trunk::registration::{RegistrationId, SetTrunkRegistration, TrunkRegistration};
 pub use trunk::{DisabledTrunk, DisabledTrunks, SetTrunk, TrunkDirection, TrunkIdentity, holders};
+pub use uri::{plain_number, user_of};
 pub use url::url_origin;
 pub use user::aor::{Aor, InvalidAor};
 pub use user::command::{

@@ -7,10 +7,11 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-use crate::program::{Origin, Program};
+use crate::program::{CallStatus, Origin, Program};
+use crate::uri::with_normalized_number;
 use crate::{
-    CallId, CallRecord, Cause, CdrId, LegId, Millis, Name, OwnerSpan, Relocation, RouteDecision,
-    TransferKind, TrunkAttempts, UtcOffset,
+    CallId, CallRecord, Cause, CdrId, Disposition, HangupBy, LegId, Millis, Name, OwnerSpan,
+    Relocation, RouteDecision, TransferKind, TrunkAttempts, UtcOffset, plain_number, user_of,
 };
 
 /// The billing record of one finished call, of a further party of it, or of a surplus answer.
@@ -218,42 +219,6 @@ impl Cdr {
     }
 }
 
-/// Returns a URI with its phone number normalized, or `None` if that changes nothing. The dots and
-/// hyphens of a name or an IP address are not separators.
-fn with_normalized_number(uri: &str) -> Option<String> {
-    let (scheme, rest) = uri.split_once(':')?;
-    let user = user_of(uri);
-    let has_user = rest.contains('@') || scheme.eq_ignore_ascii_case("tel");
-    let rest = rest.strip_prefix(user)?;
-    // A long password would push the `@` out of a bounded URI, and then pass for part of the number.
-    let after_password =
-        rest.find('@').filter(|_| rest.starts_with(':')).and_then(|at| rest.get(at..));
-    if !has_user || (after_password.is_none() && !user.contains(['-', '.', '(', ')', '%'])) {
-        return None;
-    }
-    let number = crate::normalized(user);
-    let is_number = crate::DialedNumber::new(&number).is_number();
-    let is_changed = number != user || after_password.is_some();
-    (is_number && is_changed)
-        .then(|| format!("{scheme}:{number}{}", after_password.unwrap_or(rest)))
-}
-
-/// Returns the user part of a URI, normalized if it is a phone number.
-#[must_use]
-pub fn plain_number(uri: &str) -> String {
-    user_of(with_normalized_number(uri).as_deref().unwrap_or(uri)).to_owned()
-}
-
-/// Returns the user part of a URI without its password and parameters, or else its host and port.
-#[must_use]
-pub fn user_of(uri: &str) -> &str {
-    let rest = uri.split_once(':').map_or(uri, |(_, rest)| rest);
-    match rest.split_once('@') {
-        Some((user, _)) => user.split([';', ':']).next().unwrap_or(user),
-        None => rest.split([';', '?']).next().unwrap_or(rest),
-    }
-}
-
 /// Matches one number exactly, or all numbers with a prefix (`+4930*`).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NumberPattern {
@@ -300,108 +265,17 @@ pub struct InvalidPattern;
 
 const MAX_PATTERN_BYTES: usize = 128;
 
-/// The outcome of a call.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub enum Disposition {
-    /// The call was answered.
-    Answered,
-    /// The call was not answered in time.
-    NoAnswer,
-    /// The callee was busy or declined (486, 600, 603).
-    Busy,
-    /// Any other failure.
-    Failed,
-    /// The caller canceled the call.
-    Canceled,
-}
-
-impl Disposition {
-    /// Returns the disposition that a failure response stands for.
+impl CallStatus {
+    /// Returns the final status of a call.
     #[must_use]
-    pub const fn of_failure(status: u16) -> Self {
-        match status {
-            486 | 600 | 603 => Self::Busy,
-            480 | 408 => Self::NoAnswer,
-            _ => Self::Failed,
-        }
-    }
-
-    /// Returns the name that billing systems expect.
-    #[must_use]
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Answered => "ANSWERED",
-            Self::NoAnswer => "NO ANSWER",
-            Self::Busy => "BUSY",
-            Self::Failed => "FAILED",
-            Self::Canceled => "CANCELED",
-        }
-    }
-}
-
-/// The party that ended a call.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub enum HangupBy {
-    /// The caller, with BYE or CANCEL.
-    Caller,
-    /// The callee, with BYE or a failure response.
-    Callee,
-    /// An administrator.
-    Admin,
-    /// A timeout: no answer, no ACK, or the maximum duration.
-    Timer,
-    /// The switch, for example because there was no route or no target left.
-    Switch,
-}
-
-impl HangupBy {
-    /// Returns the name used in the API.
-    #[must_use]
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Caller => "caller",
-            Self::Callee => "callee",
-            Self::Admin => "admin",
-            Self::Timer => "timer",
-            Self::Switch => "switch",
-        }
+    pub fn of_cdr(cdr: &Cdr) -> Self {
+        cdr.disposition.into()
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn the_number_is_the_user_part_of_the_uri() {
-        for (uri, number) in [
-            ("sip:+4930123@192.0.2.1:5060;user=phone", "+4930123"),
-            ("tel:+4930123;phone-context=x", "+4930123"),
-            ("sips:alice@example.com", "alice"),
-            ("sip:+4930123:secret@192.0.2.1:5060", "+4930123"),
-            ("sip:192.0.2.1", "192.0.2.1"),
-            ("sip:[2001:db8::1]:5060?a=b", "[2001:db8::1]:5060"),
-            ("", ""),
-        ] {
-            assert_eq!(user_of(uri), number, "{uri}");
-        }
-    }
-
-    #[test]
-    fn only_phone_numbers_are_normalized() {
-        for (uri, normalized) in [
-            ("sip:+8-8(2)1234567@h;user=phone", Some("sip:+8821234567@h;user=phone")),
-            ("sip:%2B8%382.1;isub=1-2@h", Some("sip:+8821;isub=1-2@h")),
-            ("tel:+1-201-555-0123", Some("tel:+12015550123")),
-            ("sip:+882-1234567:x@h:5060", Some("sip:+8821234567@h:5060")),
-            ("sip:+8821234567:x@h", Some("sip:+8821234567@h")),
-            ("sip:+8821234567@h", None),
-            ("sip:mary-ann.smith@h", None),
-            ("sip:192.0.2.1", None),
-        ] {
-            assert_eq!(with_normalized_number(uri).as_deref(), normalized, "{uri}");
-        }
-    }
 
     #[test]
     fn a_pattern_matches_a_number_or_a_prefix() {

@@ -24,6 +24,7 @@ pub mod negotiation;
 pub(crate) mod number;
 pub(crate) mod orders;
 pub(crate) mod outage;
+pub(crate) mod outcome;
 pub(crate) mod own_audio;
 pub mod program;
 pub(crate) mod rating;

@@ -12,7 +12,7 @@ use holdline_types::audio::{Recognition, RepeatedSound, StreamSettings};
 use serde::{Deserialize, Serialize};
 
 use crate::hash::Sha256Hash;
-use crate::{Aor, CallRecord, Cdr, Disposition, Name, Phase, Side};
+use crate::{Aor, CallRecord, Disposition, Name, Phase, Side};
 
 pub use crate::conference::MAX_LABEL_BYTES;
 pub use crate::endpoint::{Dialect, Endpoint, HttpMethod, MAX_URL_BYTES, Origin};
@@ -114,12 +114,6 @@ impl CallStatus {
             | CallEventKind::TakenOver => Self::InProgress,
             CallEventKind::Completed => Self::Completed,
         }
-    }
-
-    /// Returns the final status of a call.
-    #[must_use]
-    pub fn of_cdr(cdr: &Cdr) -> Self {
-        cdr.disposition.into()
     }
 }
 
