@@ -16,6 +16,7 @@ pub mod balance;
 pub mod ban;
 mod bounded;
 mod calendar;
+mod cdr;
 mod change;
 mod cluster;
 mod command;
@@ -27,7 +28,6 @@ pub mod delivery;
 pub mod duration;
 mod endpoint;
 pub mod event;
-pub mod isolated;
 mod keyed;
 pub mod limit;
 pub mod limits;
@@ -53,6 +53,16 @@ mod wait;
 
 pub use bounded::{bounded, bounded_number};
 pub use calendar::Calendar;
+pub use cdr::command::{CdrCommand, PurgeCdrs};
+pub use cdr::cursor::{
+    CdrCursor, CdrFilter, CursorChange, CursorCommand, CursorKind, CursorStart, PlannedBatch,
+    Quarantine, RejectedCdr,
+};
+pub use cdr::history::{HistoryKind, HistoryRecord};
+pub use cdr::range::{CdrRange, LostCdrs};
+pub use cdr::rating::Rating;
+pub use cdr::retention::{Ancestor, CdrCutoff, CdrRetention, PendingRetention};
+pub use cdr::{Cdr, CdrDetails, CdrProgram, InvalidPattern, NumberPattern, isolated};
 pub use cluster::command::{
     AdmitNode, FormCluster, NodeUp, PreferredOwnerChange, RemoveNode, SetDraining, SetFailed,
     SetFormat, SetManualPromotion, SetPreferredOwners, SlotMove, TransferSlots,
@@ -62,13 +72,13 @@ pub use cluster::record::ClusterRecord;
 pub use cluster::replica_check;
 pub use cluster::roster::{MemberState, Roster, RosterEntry};
 pub use cluster::slot::{OwnerSpan, SlotRecord, TransferReason};
+pub use command::Command;
 pub use command::call::{
     Accepted, Admit, Attempt, BranchFailed, CallChange, CallCommand, CalleeAnswer, Cancel, Closing,
     Early, End, Fail, Ordered, ScriptChange, Surplus, Woken,
 };
 pub use command::reply::{CallGrant, Rejection, Reply};
 pub use command::session::{OfferAnswered, Pracked, Reinvited, Reinviting, Relocated, Updated};
-pub use command::{CdrCommand, Command, PurgeCdrs};
 pub use config::{ConfigVersion, ConfirmConfig, SetConfig};
 pub use criteria::{CallCriteria, DialedAs, InvalidStatusPattern, SearchedCall, StatusPattern};
 pub use holdline_types::{
@@ -89,18 +99,10 @@ pub use record::call::{
     Admission, AnswerState, CallRecord, CancelCause, Controller, EndState, Phase, Presentation,
     SessionTimer, Target,
 };
-pub use record::cdr::{Cdr, CdrDetails, CdrProgram, InvalidPattern, NumberPattern};
-pub use record::cdr_cursor::{
-    CdrCursor, CdrFilter, CursorChange, CursorCommand, CursorKind, CursorStart, PlannedBatch,
-    Quarantine, RejectedCdr,
-};
-pub use record::cdr_range::{CdrRange, LostCdrs};
-pub use record::cdr_retention::{Ancestor, CdrCutoff, CdrRetention, PendingRetention};
 pub use record::child::{ChildCall, MAX_SPARE_TARGETS, application_headers};
 pub use record::dialing::{BranchFailure, Dial};
 pub use record::dialog::{CseqShift, Dialog, Side};
 pub use record::end_reason::{Cause, EndReason};
-pub use record::history::{HistoryKind, HistoryRecord};
 pub use record::late::{AnswerId, LateAnswers};
 pub use record::leg::{AckBody, EarlyState, LegPath, LegRecord, LegState, Relocation};
 pub use record::number::{Fallback, NumberForward, NumberTerms, SideCharge};
@@ -108,7 +110,6 @@ pub use record::orders::{Orders, PendingDigit};
 pub use record::outage::{Outage, ServiceHistory};
 pub use record::outcome::{Disposition, HangupBy};
 pub use record::own_audio::{MAX_EARLY_MEDIA_MS, OwnAudio};
-pub use record::rating::Rating;
 pub use record::recordings::{
     CallRecordings, MAX_PLANNED_RECORDINGS, NewRecording, PlannedRecording, RecordedEnd,
     RecordedParty, RecordingOutcome,

@@ -1,6 +1,15 @@
 //! The call detail record (CDR). The log entry that ends a call also writes its CDR, which changes
 //! afterwards only if a number is erased from it ([`crate::privacy`]).
 
+pub(crate) mod command;
+pub(crate) mod cursor;
+pub(crate) mod history;
+mod interim;
+pub mod isolated;
+pub(crate) mod range;
+pub(crate) mod rating;
+pub(crate) mod retention;
+
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::str::FromStr;
