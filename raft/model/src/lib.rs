@@ -16,8 +16,8 @@ pub mod balance;
 pub mod ban;
 mod bounded;
 mod calendar;
+mod call;
 mod cdr;
-mod change;
 mod cluster;
 mod command;
 pub mod conference;
@@ -37,7 +37,6 @@ pub mod privacy;
 pub mod prompt;
 pub mod proposal;
 mod qualified_name;
-mod record;
 pub mod recording;
 pub mod rejected;
 mod resolution;
@@ -53,6 +52,50 @@ mod wait;
 
 pub use bounded::{bounded, bounded_number};
 pub use calendar::Calendar;
+pub use call::child::{ChildCall, MAX_SPARE_TARGETS, application_headers};
+pub use call::command::{
+    Accepted, Admit, Attempt, BranchFailed, CallChange, CallCommand, CalleeAnswer, Cancel, Closing,
+    Early, End, Fail, Ordered, ScriptChange, Surplus, Woken,
+};
+pub use call::dialing::added_fields::AddedFields;
+pub use call::dialing::attempt::{TrunkAttempt, TrunkAttempts};
+pub use call::dialing::{BranchFailure, Dial};
+pub use call::end_reason::{Cause, EndReason};
+pub use call::late::{AnswerId, LateAnswers};
+pub use call::leg::dialog::{CseqShift, Dialog, Side};
+pub use call::leg::{AckBody, EarlyState, LegPath, LegRecord, LegState, Relocation};
+pub use call::media::own_audio::{MAX_EARLY_MEDIA_MS, OwnAudio};
+pub use call::media::{announcements, audio, negotiation, relay as media};
+pub use call::number::{Fallback, NumberForward, NumberTerms, SideCharge};
+pub use call::orders::{Orders, PendingDigit};
+pub use call::outage::{Outage, ServiceHistory};
+pub use call::outcome::{Disposition, HangupBy};
+pub use call::record::{
+    Admission, AnswerState, CallRecord, CancelCause, Controller, EndState, Phase, Presentation,
+    SessionTimer, Target,
+};
+pub use call::recording::siprec::{MetadataParty, RecorderSession, Setback, Siprec};
+pub use call::recording::{
+    CallRecordings, MAX_PLANNED_RECORDINGS, NewRecording, PlannedRecording, RecordedEnd,
+    RecordedParty, RecordingOutcome,
+};
+pub use call::script::{
+    AudioOutcome, Collecting, PartyFailure, Screening, Script, ScriptAudio, ScriptEnd, ScriptStep,
+    VerbRecording, program,
+};
+pub use call::session::command::{
+    OfferAnswered, Pracked, Reinvited, Reinviting, Relocated, Updated,
+};
+pub use call::session::sdp::Sdp;
+pub use call::session::{
+    Exchange, LocalRequest, NewTarget, Offer, Reinvite, ReliableProvisional, SessionState,
+};
+pub use call::stir::{Attestation, StirResult, Verification};
+pub use call::terms::{CallTerms, DialogKeepalive, RouteDecision, TrunkTerms, Trust};
+pub use call::transfer::{
+    Charge, ChargedParty, Dismissal, Link, Notice, Refer, Referral, Transfer, TransferKind,
+    Transfers,
+};
 pub use cdr::command::{CdrCommand, PurgeCdrs};
 pub use cdr::cursor::{
     CdrCursor, CdrFilter, CursorChange, CursorCommand, CursorKind, CursorStart, PlannedBatch,
@@ -73,12 +116,7 @@ pub use cluster::replica_check;
 pub use cluster::roster::{MemberState, Roster, RosterEntry};
 pub use cluster::slot::{OwnerSpan, SlotRecord, TransferReason};
 pub use command::Command;
-pub use command::call::{
-    Accepted, Admit, Attempt, BranchFailed, CallChange, CallCommand, CalleeAnswer, Cancel, Closing,
-    Early, End, Fail, Ordered, ScriptChange, Surplus, Woken,
-};
 pub use command::reply::{CallGrant, Rejection, Reply};
-pub use command::session::{OfferAnswered, Pracked, Reinvited, Reinviting, Relocated, Updated};
 pub use config::{ConfigVersion, ConfirmConfig, SetConfig};
 pub use criteria::{CallCriteria, DialedAs, InvalidStatusPattern, SearchedCall, StatusPattern};
 pub use holdline_types::{
@@ -93,43 +131,6 @@ pub use holdline_types::{
 pub use keyed::{Keyed, KeyedRecords, Keyspace};
 pub use limit::command::{LimitTick, ResetLimits};
 pub use money::rate::{Pricing, Rate};
-pub use record::added_fields::AddedFields;
-pub use record::attempt::{TrunkAttempt, TrunkAttempts};
-pub use record::call::{
-    Admission, AnswerState, CallRecord, CancelCause, Controller, EndState, Phase, Presentation,
-    SessionTimer, Target,
-};
-pub use record::child::{ChildCall, MAX_SPARE_TARGETS, application_headers};
-pub use record::dialing::{BranchFailure, Dial};
-pub use record::dialog::{CseqShift, Dialog, Side};
-pub use record::end_reason::{Cause, EndReason};
-pub use record::late::{AnswerId, LateAnswers};
-pub use record::leg::{AckBody, EarlyState, LegPath, LegRecord, LegState, Relocation};
-pub use record::number::{Fallback, NumberForward, NumberTerms, SideCharge};
-pub use record::orders::{Orders, PendingDigit};
-pub use record::outage::{Outage, ServiceHistory};
-pub use record::outcome::{Disposition, HangupBy};
-pub use record::own_audio::{MAX_EARLY_MEDIA_MS, OwnAudio};
-pub use record::recordings::{
-    CallRecordings, MAX_PLANNED_RECORDINGS, NewRecording, PlannedRecording, RecordedEnd,
-    RecordedParty, RecordingOutcome,
-};
-pub use record::script::{
-    AudioOutcome, Collecting, PartyFailure, Screening, Script, ScriptAudio, ScriptEnd, ScriptStep,
-    VerbRecording,
-};
-pub use record::sdp::Sdp;
-pub use record::session::{
-    Exchange, LocalRequest, NewTarget, Offer, Reinvite, ReliableProvisional, SessionState,
-};
-pub use record::siprec::{MetadataParty, RecorderSession, Setback, Siprec};
-pub use record::stir::{Attestation, StirResult, Verification};
-pub use record::terms::{CallTerms, DialogKeepalive, RouteDecision, TrunkTerms, Trust};
-pub use record::transfer::{
-    Charge, ChargedParty, Dismissal, Link, Notice, Refer, Referral, Transfer, TransferKind,
-    Transfers,
-};
-pub use record::{announcements, audio, media, negotiation, program};
 pub use resolution::Resolution;
 pub use standalone::{
     StandaloneChange, StandaloneCommand, StandaloneRecord, Subscription, SubscriptionBounds,

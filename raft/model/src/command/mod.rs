@@ -5,10 +5,8 @@
 //!
 //! [`Command`] lists them all. The contents of each variant lie with the records of its subject.
 
-pub(crate) mod call;
 mod program_limits;
 pub(crate) mod reply;
-pub(crate) mod session;
 
 use serde::{Deserialize, Serialize};
 
@@ -112,7 +110,7 @@ pub enum Command {
     /// Starts or finishes a comparison of the replicas.
     ReplicaCheck(Box<crate::replica_check::ReplicaCheckCommand>),
     /// Changes one call, with a [`Closing`]. Format 2.
-    ClosingCall(#[serde(with = "call::with_closing")] CallCommand),
+    ClosingCall(#[serde(with = "crate::call::command::with_closing")] CallCommand),
     /// Bans a source by hand, or lifts a ban. Format 2.
     Ban(Box<crate::ban::ManualBan>),
     /// Stores the CDR of an emergency call that this node has connected without a quorum. Format 2.

@@ -1,13 +1,13 @@
 //! Rejects the programs and documents that are too large for a command.
 
 use crate::audio::{MAX_SPEECH_BYTES, RepeatedSound, Sound, StreamSettings};
+use crate::call::script::bytes_of_stream;
 use crate::conference::{ConferenceOrder, ConferenceSettings, MAX_MUSIC_SOUNDS, Music};
 use crate::program::{
     Application, DialedParty, Document, Endpoint, Instructions, MAX_COOKIE_BYTES, MAX_HINTS_BYTES,
     MAX_LABEL_BYTES, MAX_METADATA_BYTES, MAX_PARTIES, MAX_PENDING_DIGITS, MAX_SCRIPT_BYTES,
     MAX_STREAM_BYTES, MAX_URL_BYTES, MAX_VERBS, Program, Verb,
 };
-use crate::record::script::bytes_of_stream;
 use crate::{Rejection, limits};
 
 impl Verb {

@@ -5,6 +5,8 @@
 //! No directions are stored: on resuming, both peers are offered `sendrecv`, and one that holds the
 //! call by itself answers accordingly (RFC 6337 section 5.3).
 
+mod change;
+
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 

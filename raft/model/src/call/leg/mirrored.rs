@@ -10,7 +10,10 @@ use serde::{Deserialize, Deserializer, Serializer};
 
 use crate::{LegRecord, Sdp};
 
-pub(super) fn serialize<S: Serializer>(legs: &[LegRecord], to: S) -> Result<S::Ok, S::Error> {
+pub(in crate::call) fn serialize<S: Serializer>(
+    legs: &[LegRecord],
+    to: S,
+) -> Result<S::Ok, S::Error> {
     let mut previous: Option<&Sdp> = None;
     to.collect_seq(legs.iter().map(|leg| {
         let LegRecord { id, state, early, dialog, ack, sdp, session, relocation, contact, former } =
@@ -28,7 +31,9 @@ pub(super) fn serialize<S: Serializer>(legs: &[LegRecord], to: S) -> Result<S::O
     }))
 }
 
-pub(super) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<LegRecord>, D::Error> {
+pub(in crate::call) fn deserialize<'de, D: Deserializer<'de>>(
+    from: D,
+) -> Result<Vec<LegRecord>, D::Error> {
     let stored = Vec::<(bool, LegRecord)>::deserialize(from)?;
     let mut legs: Vec<LegRecord> = Vec::with_capacity(stored.len());
     for (is_mirrored, mut leg) in stored {

@@ -8,7 +8,7 @@ use crate::{AudioOutcome, CallRecord, Millis, NewRecording, Script, ScriptStep, 
 
 impl CallRecord {
     /// Starts the recording of the current verb, unless the call can have no further one.
-    pub(super) fn start_verb_recording(
+    pub(in crate::call) fn start_verb_recording(
         &mut self,
         source: RecordingSource,
         settings: RecordingSettings,
@@ -25,7 +25,7 @@ impl CallRecord {
     }
 
     /// Starts the recording of a `Dial` if it is due.
-    pub(super) fn start_dial_recording(&mut self, at: Millis) -> Option<()> {
+    pub(in crate::call) fn start_dial_recording(&mut self, at: Millis) -> Option<()> {
         let script = self.script().filter(|script| script.recording.is_none())?;
         let settings = match (&script.step, script.verb()?) {
             (ScriptStep::Connected { .. }, Verb::Dial(dial)) => dial.recording.as_deref()?,
@@ -37,7 +37,7 @@ impl CallRecord {
     }
 
     /// Ends a `Record` whose recording has failed, or has been stopped by the API.
-    pub(super) fn end_unrecorded_verb(&mut self, at: Millis) -> Option<()> {
+    pub(in crate::call) fn end_unrecorded_verb(&mut self, at: Millis) -> Option<()> {
         let script =
             self.script().filter(|own| matches!(own.step, ScriptStep::Recording { .. }))?;
         let number = script.recording.as_ref()?.number;
@@ -53,7 +53,7 @@ impl CallRecord {
     }
 
     /// Stops the recordings whose verbs have ended.
-    pub(super) fn stop_verb_recordings(&mut self, at: Millis) {
+    pub(in crate::call) fn stop_verb_recordings(&mut self, at: Millis) {
         let Some(program) = self.program.as_deref_mut() else { return };
         let script = &mut program.script;
         let is_running = script.screening.is_some()
@@ -78,7 +78,7 @@ impl CallRecord {
 
 impl Script {
     /// Ends the current `Record`: requests its `action`, or else starts the next verb.
-    pub(super) fn finish_record(&mut self, key: Option<char>, at: Millis) {
+    pub(in crate::call) fn finish_record(&mut self, key: Option<char>, at: Millis) {
         let (&ScriptStep::Recording { since, .. }, Some(Verb::Record(record))) =
             (&self.step, self.verb())
         else {

@@ -1,5 +1,9 @@
 //! The in-dialog state of a leg: re-INVITEs, our own offers and reliable provisional responses.
 
+mod change;
+pub(crate) mod command;
+pub(crate) mod sdp;
+
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 

@@ -54,21 +54,19 @@ pub struct Closing {
 }
 
 /// The encoding of a command together with its [`Closing`].
-pub(super) mod with_closing {
+pub(crate) mod with_closing {
     use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
     use super::CallCommand;
 
-    pub(in super::super) fn serialize<S: Serializer>(
+    pub(crate) fn serialize<S: Serializer>(
         command: &CallCommand,
         to: S,
     ) -> Result<S::Ok, S::Error> {
         (command, command.closing).serialize(to)
     }
 
-    pub(in super::super) fn deserialize<'de, D: Deserializer<'de>>(
-        from: D,
-    ) -> Result<CallCommand, D::Error> {
+    pub(crate) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<CallCommand, D::Error> {
         let (command, closing): (CallCommand, _) = Deserialize::deserialize(from)?;
         Ok(CallCommand { closing, ..command })
     }
@@ -93,7 +91,7 @@ pub enum CallChange {
     Attempt(Box<Attempt>),
     /// Cancels the pending INVITEs, whose local address is lost, and replaces the remaining targets
     /// by these. Committed before the CANCELs and the new INVITEs are sent.
-    Redial(#[serde(with = "crate::record::added_fields::shared")] Vec<Target>),
+    Redial(#[serde(with = "crate::call::dialing::added_fields::shared")] Vec<Target>),
     /// Records where a sleeping target has registered. Committed before its INVITE is sent.
     Woken(Box<Woken>),
     /// Records a provisional response. If it carries SDP, it is committed before it is relayed.
@@ -340,7 +338,7 @@ pub struct Admit {
     pub presentation: Presentation,
     /// The targets in order of preference, at most [`crate::limits::MAX_TARGETS`]. The first is
     /// tried immediately.
-    #[serde(with = "crate::record::added_fields::shared")]
+    #[serde(with = "crate::call::dialing::added_fields::shared")]
     pub targets: Vec<Target>,
     /// The time at which the call is canceled if it is still unanswered.
     pub answer_by: Millis,
@@ -437,7 +435,7 @@ pub struct Attempt {
     /// The index of the first target of the new round.
     pub index: u16,
     /// New targets to insert at that index.
-    #[serde(with = "crate::record::added_fields::shared")]
+    #[serde(with = "crate::call::dialing::added_fields::shared")]
     pub targets: Vec<Target>,
     /// The best failure so far, if it may become the final response to the caller.
     pub best: Option<Box<BranchFailure>>,

@@ -4,6 +4,10 @@
 //! target. While a party is being dialed, the call's `attempt` is the first target of the current
 //! round. After a 2xx, even a late one, `attempt` is the target that sent it.
 
+pub(crate) mod added_fields;
+pub(crate) mod attempt;
+mod change;
+
 use std::ops::Range;
 
 use bytes::Bytes;
@@ -22,7 +26,7 @@ pub struct Dial {
     /// An INVITE with the headers and the body that the targets receive.
     pub invite: Bytes,
     /// The targets in order of preference. There is at least one.
-    #[serde(with = "crate::record::added_fields::shared")]
+    #[serde(with = "crate::call::dialing::added_fields::shared")]
     pub targets: Vec<Target>,
     /// The time at which the party is given up if it is not yet connected.
     pub answer_by: Millis,

@@ -2,6 +2,8 @@
 //!
 //! A child call is a [`ChargedParty`], and has no record of its own. After its end only its CDR is left.
 
+mod change;
+
 use serde::{Deserialize, Serialize};
 
 use crate::program::{

@@ -7,6 +7,8 @@
 //!
 //! Invariant: a tenant pays for such an answer only from a reservation that it made before dialing.
 
+mod change;
+
 use serde::{Deserialize, Serialize};
 
 use crate::hash::fnv1a;
@@ -47,13 +49,13 @@ impl CallRecord {
         self.late.as_deref().map_or(&[], |late| &late.unsettled)
     }
 
-    /// Returns the [`crate::record::funds::Payer::party`] that pays for a target.
+    /// Returns the [`crate::call::funds::Payer::party`] that pays for a target.
     #[must_use]
     pub fn payer_of(&self, attempt: u16) -> Option<u16> {
         self.charged_party(LegId::Outbound(attempt)).map(|party| party.tried.start)
     }
 
-    /// Returns whether a [`crate::record::funds::Payer::party`] has an unsettled target.
+    /// Returns whether a [`crate::call::funds::Payer::party`] has an unsettled target.
     #[must_use]
     pub fn is_unsettled(&self, payer: Option<u16>) -> bool {
         self.unsettled().iter().any(|attempt| self.payer_of(*attempt) == payer)

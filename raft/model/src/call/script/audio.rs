@@ -18,7 +18,7 @@ const SLOW_VERB: Duration = Duration::from_secs(1);
 
 impl CallRecord {
     /// Starts each verb that has the audio that it needs, and ends one whose digits are all sent.
-    pub(super) fn follow_audio(&mut self, at: Millis) {
+    pub(in crate::call) fn follow_audio(&mut self, at: Millis) {
         self.end_unrecorded_verb(at);
         self.stop_verb_recordings(at);
         while self.start_audio_verb(at).is_some() {}
@@ -109,7 +109,7 @@ impl CallRecord {
     }
 
     /// Starts the script of a party that has just answered, if it has one.
-    pub(super) fn start_screening(&mut self, at: Millis) -> Option<()> {
+    pub(in crate::call) fn start_screening(&mut self, at: Millis) -> Option<()> {
         let leg = self.joining()?.id;
         let script = &mut self.program.as_deref_mut()?.script;
         let ScriptStep::Dialing(next) = script.step else { return None };
@@ -127,7 +127,7 @@ impl CallRecord {
     }
 
     /// Queues the digits for a party that has just been connected, unless its screening has sent them.
-    pub(super) fn send_party_digits(&mut self) -> Option<()> {
+    pub(in crate::call) fn send_party_digits(&mut self) -> Option<()> {
         let script = self.script()?;
         let ScriptStep::Connected { party, .. } = script.step else { return None };
         let party = script.dial()?.parties.get(usize::from(party))?;
@@ -140,7 +140,7 @@ impl CallRecord {
 
 impl Script {
     /// Consumes the relay's events up to the number `through`. See [`CallRecord::listener`].
-    pub(super) fn heard(
+    pub(in crate::call) fn heard(
         &mut self,
         through: u32,
         events: &[AudioEvent],
@@ -207,7 +207,13 @@ impl Script {
     }
 
     /// Passes a digit that has arrived by INFO to the streams and to the `Gather`.
-    pub(super) fn pressed_by_info(&mut self, leg: LegId, cseq: u32, event: u8, at: Millis) {
+    pub(in crate::call) fn pressed_by_info(
+        &mut self,
+        leg: LegId,
+        cseq: u32,
+        event: u8,
+        at: Millis,
+    ) {
         let audio = self.audio.get_or_insert_default();
         audio.last_info.retain(|(other, _)| *other != leg);
         audio.last_info.push((leg, cseq));
@@ -260,7 +266,7 @@ impl Script {
     }
 
     /// Ends the current `Gather`: requests its `action`, or else starts the next verb.
-    pub(super) fn finish_gather(
+    pub(in crate::call) fn finish_gather(
         &mut self,
         finished_on: Option<char>,
         speech: Option<String>,
@@ -283,7 +289,7 @@ impl Script {
     }
 
     /// Continues after the audio of the current verb has ended, has failed, or could not be started.
-    pub(super) fn end_audio(&mut self, failure: Option<Cause>, at: Millis) {
+    pub(in crate::call) fn end_audio(&mut self, failure: Option<Cause>, at: Millis) {
         if let ScriptStep::Collecting(state) = &mut self.step
             && state.prompt.take().is_some()
         {
@@ -330,7 +336,7 @@ impl Script {
     }
 
     /// Requests the `action` of the verb during whose audio the call has ended, as Twilio does.
-    pub(super) fn end_audio_with_call(&mut self, at: Millis) {
+    pub(in crate::call) fn end_audio_with_call(&mut self, at: Millis) {
         if self.request_conference_action(self.step.audio_since().map(|since| at - since)) {
             return;
         }
@@ -347,7 +353,7 @@ impl Script {
         }
     }
 
-    pub(super) fn count_audio_verb(&mut self, since: Millis, at: Millis) {
+    pub(in crate::call) fn count_audio_verb(&mut self, since: Millis, at: Millis) {
         if since + SLOW_VERB <= at {
             self.reset_loop_limits();
         } else {
@@ -377,7 +383,7 @@ impl Script {
 impl ScriptAudio {
     /// Ends what belongs to a script that is being replaced. The streams that it has started stay only
     /// if the next script is the same tenant's.
-    pub(super) fn replace_script(&mut self, is_same_tenant: bool) {
+    pub(in crate::call) fn replace_script(&mut self, is_same_tenant: bool) {
         self.streams.retain(|stream| is_same_tenant && !stream.is_bidirectional);
         self.typed = None;
     }

@@ -4,17 +4,6 @@
 //! A method of [`CallRecord`] finds the parts that a change concerns, and keeps them consistent. What
 //! changes within one leg, script, order or referral is a method of that part.
 
-mod audio;
-mod child;
-mod dialing;
-mod late;
-mod orders;
-mod recordings;
-mod script;
-mod session;
-mod transfer;
-mod verb_recording;
-
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -155,7 +144,7 @@ impl CallRecord {
     }
 
     /// Confirms the call, and discards the messages that were needed to retransmit the 2xx.
-    fn acked(&mut self, ack: &Bytes) {
+    pub(super) fn acked(&mut self, ack: &Bytes) {
         self.phase = Phase::Confirmed;
         self.discard_setup();
         if ack.is_empty() {

@@ -2,6 +2,8 @@
 //!
 //! A call or a conference lists its [`ActiveRecording`]s. Apply copies each change of that list to a
 //! [`Manifest`], to which the writing nodes add their [`Run`]s.
+//!
+//! When the recordings of a call start and stop follows from its record, and is in `call/recording/`.
 
 mod active;
 mod catalog;

@@ -5,6 +5,10 @@
 //! record what it has to do. A tombstone waits only for the response to the `action` of its last
 //! verb.
 
+mod audio;
+mod change;
+pub mod program;
+
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};

@@ -1,5 +1,8 @@
 //! The record of a leg: one SIP dialog, or the INVITE that may create one.
 
+pub(crate) mod dialog;
+pub(super) mod mirrored;
+
 use std::net::SocketAddr;
 
 use bytes::Bytes;

@@ -64,7 +64,7 @@ impl SideCharge {
     /// The maximum number for one call.
     pub const MAX: usize = 2;
 
-    /// Returns its [`crate::record::funds::Payer::party`], which is not the index of any target.
+    /// Returns its [`crate::call::funds::Payer::party`], which is not the index of any target.
     #[must_use]
     pub fn party(&self) -> Option<u16> {
         Some(u16::MAX - u16::from(self.kind != TransferKind::Inbound))

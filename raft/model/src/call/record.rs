@@ -40,7 +40,7 @@ pub struct CallRecord {
     /// The data fixed at admission.
     pub admission: Admission,
     /// The legs, in the order in which they were added.
-    #[serde(with = "crate::record::mirrored_legs")]
+    #[serde(with = "crate::call::leg::mirrored")]
     pub legs: Vec<LegRecord>,
     /// What the call does with its legs.
     pub controller: Controller,
@@ -51,7 +51,7 @@ pub struct CallRecord {
     /// composed to dial a party. It is emptied when it is no longer needed.
     pub invite: Bytes,
     /// The targets of all parties that were dialed, each party's in order of preference.
-    #[serde(with = "crate::record::added_fields::shared")]
+    #[serde(with = "crate::call::dialing::added_fields::shared")]
     pub targets: Vec<Target>,
     /// The index of the first target of the current round, or of the target that answered.
     pub attempt: u16,
@@ -75,7 +75,7 @@ pub struct CallRecord {
     /// Set once a target has answered without being connected, or may still do so at a tenant's expense.
     pub late: Option<Box<crate::LateAnswers>>,
     /// Set while a tenant with spend limits pays for the call, or for an unsettled target.
-    pub funds: Option<Box<crate::record::funds::Funds>>,
+    pub funds: Option<Box<crate::call::funds::Funds>>,
     /// Set if the call's media is relayed. A tombstone keeps it to repeat its SDP, but its ports are
     /// free.
     pub media: Option<Arc<crate::media::CallMedia>>,

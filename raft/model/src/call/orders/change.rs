@@ -1,7 +1,7 @@
 //! The effects of the API's orders on a call's record.
 
+use crate::call::orders::MAX_ORDER_IDS;
 use crate::program::{MAX_PENDING_DIGITS, Order};
-use crate::record::orders::MAX_ORDER_IDS;
 use crate::{
     CallRecord, LegId, LegState, LocalRequest, Millis, Offer, Ordered, Orders, PendingDigit,
     Relocation, Sdp, Side,
@@ -25,7 +25,7 @@ impl CallRecord {
         }
     }
 
-    pub(super) fn queue_digits(&mut self, to: LegId, digits: &str) {
+    pub(in crate::call) fn queue_digits(&mut self, to: LegId, digits: &str) {
         let added = digits.chars().filter_map(|symbol| PendingDigit::new(to, symbol));
         let all = self.pending_digits().chain(added).take(MAX_PENDING_DIGITS).collect();
         self.orders.get_or_insert_default().digits = all;

@@ -45,7 +45,7 @@ impl Negotiation {
     }
 
     /// Returns whether the switch can encode and decode the audio that the peer prefers.
-    pub(super) fn is_playable(&self) -> bool {
+    pub(in crate::call) fn is_playable(&self) -> bool {
         self.audio_codec().is_some_and(|format| format.payload.is_decodable())
     }
 }

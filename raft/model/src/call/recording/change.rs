@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::record::orders::MAX_ORDER_IDS;
+use crate::call::orders::MAX_ORDER_IDS;
 use crate::recording::{ActiveRecording, RecordingOrder, RecordingSource};
 use crate::{
     CallRecord, CallRecordings, Dial, LegId, MAX_PLANNED_RECORDINGS, Millis, Name, NewRecording,
@@ -38,7 +38,7 @@ impl CallRecord {
         }
     }
 
-    pub(super) fn recording_ordered(
+    pub(in crate::call) fn recording_ordered(
         &mut self,
         id: u64,
         tenant: &Name,
@@ -68,7 +68,7 @@ impl CallRecord {
         }
     }
 
-    pub(super) fn recording_changed(&mut self, change: &RecordingOutcome) -> Option<()> {
+    pub(in crate::call) fn recording_changed(&mut self, change: &RecordingOutcome) -> Option<()> {
         match change {
             RecordingOutcome::Announced { number, leg } => {
                 let present: Vec<_> = self.ends.into_iter().flatten().collect();
@@ -103,7 +103,7 @@ impl CallRecord {
     }
 
     /// Forgets what apply has already copied from the recordings that have stopped.
-    pub(super) fn forget_stopped_recordings(&mut self) {
+    pub(in crate::call) fn forget_stopped_recordings(&mut self) {
         if let Some(CallRecordings { running, ends, .. }) = self.recordings.as_deref_mut() {
             ends.retain(|end| running.active.iter().any(|own| own.number == end.number));
         }
@@ -111,7 +111,7 @@ impl CallRecord {
 
     /// Plans the recordings of a party that is about to be dialed. Unless it rings together with the
     /// previous one, that party's are dropped.
-    pub(super) fn plan_recordings(&mut self, party: &Dial) {
+    pub(in crate::call) fn plan_recordings(&mut self, party: &Dial) {
         let is_added = self.is_gathering();
         if self.recordings.is_some() || !party.recordings.is_empty() {
             let planned = &mut self.recordings.get_or_insert_default().planned;
@@ -122,7 +122,7 @@ impl CallRecord {
     }
 
     /// Starts the recordings whose party has been connected, and stops those whose tenant has left the call.
-    pub(super) fn follow_recordings(&mut self, at: Millis) {
+    pub(in crate::call) fn follow_recordings(&mut self, at: Millis) {
         let Some(all) = self.recordings.as_deref_mut() else { return };
         match self.phase {
             Phase::Inviting => {}

@@ -4,6 +4,8 @@
 //! The new party is dialed within the call, but is *charged* to the party that asked for it: it
 //! passes that party's limits, and gets a CDR of its own.
 
+mod change;
+
 use std::net::SocketAddr;
 use std::ops::Range;
 use std::time::Duration;

@@ -2,6 +2,10 @@
 //!
 //! Invariant: an order concerns only the recordings of the tenant that gives it.
 
+mod change;
+pub(crate) mod siprec;
+mod verbs;
+
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
@@ -187,7 +191,7 @@ impl CallRecord {
     }
 
     /// Returns the announcements that are to be played now, at most one for each leg.
-    pub(super) fn notices(&self) -> Vec<Playback> {
+    pub(in crate::call) fn notices(&self) -> Vec<Playback> {
         let mut notices: Vec<Playback> = Vec::new();
         // The first words would be lost with the 2xx, or before a peer knows the relay's address.
         let Some(media) = self.media.as_deref().filter(|_| self.phase == Phase::Confirmed) else {
@@ -261,7 +265,7 @@ impl CallRecord {
     }
 
     /// Checks that an answered call allows an order for a tenant's recordings.
-    pub(super) fn check_recording_order(
+    pub(in crate::call) fn check_recording_order(
         &self,
         tenant: &Name,
         order: &RecordingOrder,
