@@ -53,21 +53,21 @@ mod wait;
 pub use bounded::{bounded, bounded_number};
 pub use calendar::Calendar;
 pub use call::child::{ChildCall, MAX_SPARE_TARGETS, application_headers};
-pub use call::command::{
-    Accepted, Admit, Attempt, BranchFailed, CallChange, CallCommand, CalleeAnswer, Cancel, Closing,
-    Early, End, Fail, Ordered, ScriptChange, Surplus, Woken,
-};
+pub use call::command::{CallChange, CallCommand, Closing, End};
 pub use call::dialing::added_fields::AddedFields;
 pub use call::dialing::attempt::{TrunkAttempt, TrunkAttempts};
+pub use call::dialing::command::{
+    Accepted, Admit, Attempt, BranchFailed, CalleeAnswer, Cancel, Early, Fail, Woken,
+};
 pub use call::dialing::{BranchFailure, Dial};
 pub use call::end_reason::{Cause, EndReason};
-pub use call::late::{AnswerId, LateAnswers};
+pub use call::late::{AnswerId, LateAnswers, Surplus};
 pub use call::leg::dialog::{CseqShift, Dialog, Side};
 pub use call::leg::{AckBody, EarlyState, LegPath, LegRecord, LegState, Relocation};
 pub use call::media::own_audio::{MAX_EARLY_MEDIA_MS, OwnAudio};
 pub use call::media::{announcements, audio, negotiation, relay as media};
 pub use call::number::{Fallback, NumberForward, NumberTerms, SideCharge};
-pub use call::orders::{Orders, PendingDigit};
+pub use call::orders::{Ordered, Orders, PendingDigit};
 pub use call::outage::{Outage, ServiceHistory};
 pub use call::outcome::{Disposition, HangupBy};
 pub use call::record::{
@@ -79,6 +79,7 @@ pub use call::recording::{
     CallRecordings, MAX_PLANNED_RECORDINGS, NewRecording, PlannedRecording, RecordedEnd,
     RecordedParty, RecordingOutcome,
 };
+pub use call::script::command::ScriptChange;
 pub use call::script::{
     AudioOutcome, Collecting, PartyFailure, Screening, Script, ScriptAudio, ScriptEnd, ScriptStep,
     VerbRecording, program,

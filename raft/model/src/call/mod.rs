@@ -1,8 +1,7 @@
 //! A call: its record, the commands that change it, and their effects on the record.
 //!
 //! `record.rs`, `command.rs` and `change.rs` hold what concerns the whole call. Each part of a call has
-//! a directory with its state, with the contents of its commands in `command.rs`, and with their
-//! effects in `change.rs`.
+//! a directory with its state, the contents of its commands, and their effects in `change.rs`.
 
 mod change;
 pub(crate) mod child;

@@ -7,6 +7,7 @@
 pub(crate) mod added_fields;
 pub(crate) mod attempt;
 mod change;
+pub(crate) mod command;
 
 use std::ops::Range;
 

@@ -92,3 +92,11 @@ impl CallRecord {
             || self.answer.is_some()
     }
 }
+
+/// A 2xx from a target that is no longer being dialed, or from a further fork behind a target.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Surplus {
+    pub answer: AnswerId,
+    /// Whether the caller canceled the call after a failure of ours had kept it waiting.
+    pub is_abandoned: bool,
+}

@@ -179,3 +179,11 @@ impl CallRecord {
         Ok(())
     }
 }
+
+/// An order of the API.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Ordered {
+    /// Chosen by the node that received the request, and equal in its retries.
+    pub id: u64,
+    pub order: crate::program::Order,
+}

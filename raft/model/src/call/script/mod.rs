@@ -7,6 +7,7 @@
 
 mod audio;
 mod change;
+pub(crate) mod command;
 pub mod program;
 
 use std::time::Duration;
