@@ -7,6 +7,38 @@
 //! encodes them, and `raft/apply` implements the commands. It also holds the [`WaitQueue`], which
 //! pure crates and the switch share.
 //!
+//! # Subjects
+//!
+//! A subject's records, its commands and their effects lie together. The re-exports in `lib.rs` name
+//! the file of each item.
+//!
+//! | Subject | Modules | Contents |
+//! |---|---|---|
+//! | Calls | `call` | The record of a call, with its legs, dialing, session, transfers, script, orders, media and recordings |
+//! | Other requests | `standalone` | MESSAGE, NOTIFY and subscriptions |
+//! | Recordings | `recording` | Settings, manifests and the catalog |
+//! | Conferences | `conference` | Rosters and seats |
+//! | Prompts | `prompt` | Uploaded audio files |
+//! | CDRs | `cdr`, `criteria`, `rejected` | CDRs with their amounts, cursors and retention; searches; counts of rejected calls |
+//! | Money | `money`, `deck` | Accounts, rates and stored decks. `balance` re-exports accounts with the reservations of calls |
+//! | Limits | `limit`, `ban` | Rate and concurrency limits, fraud rules, suspensions and bans |
+//! | Tenants | `tenant` | Rows and their imports |
+//! | Users | `user` | Addresses of record, credentials, bindings and imports |
+//! | Numbers | `number` | The number table |
+//! | Trunks | `trunk` | Disabled trunks, registrations with carriers and contested addresses |
+//! | Events | `event`, `delivery`, `stream` | Events, the queues of webhooks, and event streams |
+//! | Alarms | `alarm` | Alarms, silences and receivers |
+//! | Access | `access`, `privacy` | Tokens, quotas, idempotency keys, the audit log and erasures |
+//! | Configuration | `config` | Its versions |
+//! | Cluster | `cluster` | Members, slots and replica checks |
+//! | All subjects | `command`, `proposal`, `state`, `keyed`, `limits` | [`Command`] and [`Reply`], the tables, and their bounds |
+//!
+//! The other modules are small helpers that several subjects share. The modules form no cycle: a call
+//! holds its rates, its recordings and its seat in a conference, so `call` imports those subjects, and
+//! whatever they do with a call's record lies in `call`.
+//!
+//! # Format
+//!
 //! The order of fields and enum variants is part of the storage format. See [`Format`] for how that
 //! format may change.
 
