@@ -34,7 +34,7 @@ use std::time::Duration;
 use futures::FutureExt as _;
 use holdline_cluster::ownership::SlotTable;
 use holdline_model::media::{MediaState, Observed};
-use holdline_model::{CallId, CallRecord, Format, NodeUp, SlotId};
+use holdline_model::{CallId, Format, NodeUp, SlotId};
 use holdline_raft::{Action, AppliedEffect, Subscription};
 use holdline_relay::protocol::{FromRelay, RejectedSource, ToRelay};
 use holdline_runtime::Replica;

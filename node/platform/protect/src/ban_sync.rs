@@ -11,10 +11,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdline_cluster::gossip::{GossipBroadcast, NodeTexts, TOPIC_BYTES};
-use holdline_guard::{Ban, BanError, BanReason, BanScope, Bans, CidrSet, SourceLimitCause};
+use holdline_guard::{Ban, BanError, BanReason, BanScope, Bans, CidrSet};
 use holdline_model::ban::{ManualBan, ManualBans};
 use holdline_model::{Cidr, Millis};
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 use super::{BanEvent, Protection};

@@ -52,11 +52,12 @@ use emergency::{Bypass, EmergencyLimiter, RegisteredSources};
 use heavy_tenants::HeavyTenants;
 use holdline_config::{EmergencyRates, ProtectionConfig};
 use holdline_guard::{
-    AdmissionGate, Bans, CidrSet, GateClosed, HashSeed, Meter, MeterRate, MinDelays, OfferedLoad,
-    OverloadState, ShardDelay, SourceVerdict, TenantQuotas,
+    AdmissionGate, Ban, BanError, BanScope, Bans, CidrSet, GateClosed, HashSeed, Meter, MeterRate,
+    MinDelays, OfferedLoad, OverloadState, ShardDelay, SourceLimitCause, SourceVerdict,
+    TenantQuotas,
 };
 use holdline_model::limit::{Allowance, Allowed, LimitRequest};
-use holdline_model::{IdentifierKey, Name, NodeId};
+use holdline_model::{Cidr, IdentifierKey, Millis, Name, NodeId};
 use holdline_routing::Routing;
 use holdline_runtime::active_config::ActiveConfig;
 use holdline_runtime::clock::Clock;
@@ -66,7 +67,7 @@ use holdline_storage::StateReader;
 use parking_lot::Mutex;
 use pressure::Pressure;
 use source_limiters::SourceLimiters;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot};
 use tops::TopTalkers;
 
 /// This node's protection state, shared by the dispatcher, the shards and the admin API.

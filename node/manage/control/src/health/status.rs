@@ -1,10 +1,8 @@
 //! The status of a node and of the cluster. [`crate::health::rules`] evaluates it.
 
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Duration;
 
 use holdline_api::{ListenerView, TrunkServerView, TrunkView, time};
 use holdline_model::{
