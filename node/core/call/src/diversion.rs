@@ -8,9 +8,8 @@ use holdline_leg::header_policy::{is_named, is_removed};
 use holdline_model::Target;
 use holdline_model::number::MAX_FORWARDS;
 use holdline_routing::{DiversionPolicy, Routing};
+use holdline_sip::header::in_uri::{as_request_uri, unescaped};
 use holdline_sip::message::{Address, HeaderName, ListItems, Message, Uri};
-
-use crate::replaces::unescaped;
 
 pub(crate) const DIVERSION: &str = "Diversion";
 pub(crate) const HISTORY_INFO: &str = "History-Info";
@@ -268,7 +267,7 @@ fn embedded(uri: &str, name: &str) -> Option<String> {
 
 /// Removes the headers and the `cause` from a URI.
 fn bare(uri: &str) -> String {
-    let parts = holdline_leg::dialog::as_request_uri(uri).split(';');
+    let parts = as_request_uri(uri).split(';');
     let is_cause =
         |part: &str| part.get(..6).is_some_and(|start| start.eq_ignore_ascii_case("cause="));
     parts.filter(|part| !is_cause(part)).collect::<Vec<_>>().join(";")

@@ -6,9 +6,9 @@
 //! Invariant: such an INVITE goes to the configured address of the transferor's trunk, or of a customer
 //! trunk of its tenant. A carrier is never sent a user part this way, which it could dial at our cost.
 
-use holdline_leg::dialog::as_request_uri;
 use holdline_model::Name;
 use holdline_routing::{Routing, Trunk, TrunkRole, is_number};
+use holdline_sip::header::in_uri::as_request_uri;
 use holdline_sip::message::{Address, HeaderName, Message, Uri};
 
 use crate::replaces;

@@ -13,8 +13,8 @@ use holdline_leg::dialog::tag_of;
 use holdline_model::{CallId, CallIdentifier, CallRecord, Dialog, IdentifierKind, Phase, Side};
 use holdline_routing::OurContact;
 use holdline_sip::digest::fingerprint;
+use holdline_sip::header::in_uri::{escaped, unescaped};
 use holdline_sip::message::{Address, Uri};
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 
 /// A reference to a dialog. `to_tag` is the tag of the message's recipient.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -209,33 +209,6 @@ fn mapped(value: &[u8], there: &OurContact, here: &OurContact) -> Option<Vec<u8>
     }
     Some(text.replacen(address.uri, &new, 1).into_bytes())
 }
-
-/// Decodes percent escapes. Returns `None` if an escape is malformed or the result is not UTF-8.
-pub(crate) fn unescaped(text: &str) -> Option<String> {
-    // The library passes malformed escapes through unchanged.
-    let is_escape = |rest: &str| rest.bytes().take(2).filter(u8::is_ascii_hexdigit).count() == 2;
-    if !text.split('%').skip(1).all(is_escape) {
-        return None;
-    }
-    percent_decode_str(text).decode_utf8().ok().map(String::from)
-}
-
-/// Percent-encodes the value of a header field in a URI.
-fn escaped(text: &str) -> String {
-    utf8_percent_encode(text, ESCAPED).to_string()
-}
-
-/// Everything except the `unreserved` characters of RFC 3261 section 25.1.
-const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
-    .remove(b'-')
-    .remove(b'_')
-    .remove(b'.')
-    .remove(b'!')
-    .remove(b'~')
-    .remove(b'*')
-    .remove(b'\'')
-    .remove(b'(')
-    .remove(b')');
 
 const DEFAULT_PORT: u16 = 5060;
 

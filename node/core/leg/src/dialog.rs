@@ -8,6 +8,7 @@ use std::net::SocketAddr;
 
 use holdline_model::{Dialog, Flow, NewTarget, Transport, is_private};
 use holdline_routing::Names;
+use holdline_sip::header::in_uri::as_request_uri;
 use holdline_sip::locate::LocateRequest;
 use holdline_sip::message::{Address, Identity, Message, Method, Uri};
 
@@ -82,14 +83,6 @@ pub fn address(dialog: &Dialog) -> Addressing<'_> {
         }
         Some(_) | None => Addressing { uri: target, routes: dialog.route_set.clone() },
     }
-}
-
-/// Strips the headers that a Contact or route URI may carry. They are not allowed in a Request-URI
-/// (RFC 3261 section 19.1.1), and the peer would reject our ACK and BYE.
-pub fn as_request_uri(uri: &str) -> &str {
-    let headers = Uri::parse(uri).ok().and_then(|uri| uri.headers);
-    let without = headers.and_then(|headers| uri.strip_suffix(headers)?.strip_suffix('?'));
-    without.unwrap_or(uri)
 }
 
 /// Returns the flow for in-dialog requests to a peer whose messages arrive on `flow`.

@@ -1,4 +1,5 @@
-//! SIP messages, transactions, stream framing, server location and digest authentication.
+//! SIP messages and header grammars, transactions, stream framing, server location and digest
+//! authentication.
 //!
 //! The crate is sans-IO: it has no sockets, clock or randomness. The caller sends the bytes and
 //! supplies the time. Call control is in `node/core/call`.
@@ -7,6 +8,7 @@
 
 pub mod digest;
 pub mod framing;
+pub mod header;
 pub mod locate;
 pub mod message;
 pub mod transaction;

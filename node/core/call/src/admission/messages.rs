@@ -3,10 +3,11 @@
 //! Routing takes an INVITE. A party that the switch dials by itself therefore gets the one that a
 //! caller would have sent, so that the same rules apply to both.
 
-use holdline_leg::dialog::{as_request_uri, name_addr};
+use holdline_leg::dialog::name_addr;
 use holdline_leg::header_policy::is_named;
 use holdline_model::{Cause, EndReason, Flow, limits};
 use holdline_registrar::thousandths;
+use holdline_sip::header::in_uri::as_request_uri;
 use holdline_sip::message::{
     Address, Builder, HeaderName, Identity, Message, Method, ReceivedRequest,
 };

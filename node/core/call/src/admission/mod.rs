@@ -33,8 +33,8 @@ mod transfer;
 
 use std::time::Duration;
 
+use builder::AdmissionBuilder;
 use bytes::Bytes;
-use holdline_leg::dialog::as_request_uri;
 use holdline_leg::header_policy::{is_withheld, needs_reliability};
 use holdline_leg::reply::ErrorResponse;
 use holdline_model::{
@@ -45,14 +45,13 @@ use holdline_routing::{
     CallOrigin, InboundCall, RouteBy, Routing, Rules, ScreenedCall, Selector, Steps, TrunkChoice,
     TrunkRequest, Trust, is_extension, is_number, secured,
 };
+use holdline_sip::header::in_uri::as_request_uri;
 use holdline_sip::message::{Message, Method, ReceivedRequest, Uri};
 
 use crate::controller::Outbox;
 use crate::environment::Environment;
 use crate::rejection::Rejection;
 use crate::{DropReason, RejectReason};
-
-use builder::AdmissionBuilder;
 pub(crate) use emergency::is_emergency;
 use forwarding::Forwarding;
 pub(crate) use messages::{synthetic_invite, with_request_uri};

@@ -7,7 +7,6 @@
 //! Invariant: a party reaches no destination this way that it could not have called itself, other than
 //! its own server (see [`referral`]).
 
-use holdline_leg::dialog::as_request_uri;
 use holdline_leg::header_policy::{
     TrustBoundary, is_editable, is_named, is_withheld, may_disclose,
 };
@@ -17,6 +16,7 @@ use holdline_model::{
 };
 use holdline_registrar::Registrar;
 use holdline_routing::{RedirectPolicy, ReferPolicy, Routing, Trust, with_number};
+use holdline_sip::header::in_uri::as_request_uri;
 use holdline_sip::message::{Address, HeaderName, Message, ReceivedRequest};
 
 use super::messages::{contacts, synthetic_invite, with_from};

@@ -1,10 +1,10 @@
 //! Sends the probes of [`crate::peers`], and passes what they show to the calls and to trunk health.
 
-use holdline_leg::dialog::as_request_uri;
 use holdline_model::{
     CallId, CallIdentifier, CallIdentifiers, CallRecord, Flow, LegId, Millis, Name, Target,
 };
 use holdline_routing::{CallOutcome, InviteOutcome, Reachability, probe_request};
+use holdline_sip::header::in_uri::as_request_uri;
 use holdline_sip::message::{Address, Uri};
 use rand::Rng as _;
 

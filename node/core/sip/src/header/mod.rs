@@ -1,0 +1,5 @@
+//! The grammars of the header values that [`crate::message`] leaves uninterpreted.
+//!
+//! These modules only parse and format. What a value means for a call is decided in `node/core/call`.
+
+pub mod in_uri;
