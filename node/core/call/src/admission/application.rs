@@ -10,6 +10,7 @@ use holdline_model::{
     Admit, Script, StirResult, Verification, application_headers, bounded, plain_number,
 };
 use holdline_routing::{HeaderAction, Routing, Rules, ScreenedCall, is_number};
+use holdline_sip::header::diversion::{DIVERSION, HISTORY_INFO};
 use holdline_sip::message::{Address, Message, Method};
 
 use super::Unroutable;
@@ -94,7 +95,7 @@ pub(super) fn details(
     let mut headers = application_headers(invite.bytes());
     headers.retain(|(name, _)| !is_ruled(name));
     let hop = diversion::latest(None, invite).filter(|hop| !hop.is_private);
-    let hop = hop.filter(|_| !is_ruled(diversion::DIVERSION) && !is_ruled(diversion::HISTORY_INFO));
+    let hop = hop.filter(|_| !is_ruled(DIVERSION) && !is_ruled(HISTORY_INFO));
     // Without a user part, the result would be a carrier's host.
     let hop = hop.filter(|hop| hop.uri.contains('@') || hop.uri.starts_with("tel:"));
     CallerDetails {

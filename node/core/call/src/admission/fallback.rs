@@ -12,13 +12,14 @@ use holdline_model::{
     Target, Transfer, TransferKind, limits,
 };
 use holdline_routing::{RouteBy, Routing, ScreenedCall, with_user_phone};
+use holdline_sip::header::diversion::{DIVERSION, Hop};
 use holdline_sip::message::{Message, ReceivedRequest};
 
 use super::on_behalf::{Order, Payer};
 use super::rewrite::HeaderEdits;
 use super::{CallNumbers, Caller, NamedDialogs, Router, Unroutable};
 use crate::USERS;
-use crate::diversion::{self, DIVERSION, Hop};
+use crate::diversion;
 
 impl Router<'_> {
     /// Finds the targets of a call from all the destinations of its number, and leaves the first

@@ -17,6 +17,7 @@ use holdline_routing::{
     CallOrigin, Routing, RuleStage, Rules, Trust, is_extension, is_number, with_number,
     with_user_phone,
 };
+use holdline_sip::header::diversion::{DIVERSION, Hop};
 use holdline_sip::message::{Address, HeaderName, Message, ReceivedRequest, Uri};
 
 use super::messages::with_fields;
@@ -26,7 +27,7 @@ use super::rewrite::{asserted_numbers, with_uri};
 use super::transfer::uri_of;
 use super::{Caller, IdentifiedCall, Router, is_emergency};
 use crate::caller_id::{ANONYMOUS_NUMBER, is_anonymous_number};
-use crate::diversion::{self, DIVERSION, Hop};
+use crate::diversion;
 use crate::stir::IDENTITY;
 use crate::stir::number::{digits, in_identity, is_format_of};
 use crate::{USERS, caller_id};

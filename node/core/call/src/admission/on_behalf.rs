@@ -16,6 +16,7 @@ use holdline_model::{
 };
 use holdline_registrar::Registrar;
 use holdline_routing::{RedirectPolicy, ReferPolicy, Routing, Trust, with_number};
+use holdline_sip::header::diversion::{DIVERSION, HISTORY_INFO, Hop};
 use holdline_sip::header::in_uri::as_request_uri;
 use holdline_sip::message::{Address, HeaderName, Message, ReceivedRequest};
 
@@ -26,7 +27,6 @@ use super::rewrite::HeaderEdits;
 use super::screening::Departure;
 use super::transfer::{authorized, replaced, uri_of};
 use super::{Caller, IdentifiedCall, NamedDialogs, Router, Unroutable};
-use crate::diversion::{DIVERSION, HISTORY_INFO, Hop};
 use crate::environment::Environment;
 use crate::replaces::{self, DialogName};
 use crate::{USERS, caller_id, link, referral};

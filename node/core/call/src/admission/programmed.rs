@@ -10,6 +10,7 @@ use holdline_model::{
     Side, Step, Target, Transfer, TransferKind,
 };
 use holdline_routing::{Routing, Steps, is_number};
+use holdline_sip::header::diversion::{DIVERSION, Hop};
 use holdline_sip::message::{Builder, Message, Method};
 
 use super::messages::synthetic_invite;
@@ -18,7 +19,6 @@ use super::rewrite::HeaderEdits;
 use super::transfer::uri_of;
 use super::{Caller, NamedDialogs, Router};
 use crate::controller::Outbox;
-use crate::diversion::{DIVERSION, Hop};
 use crate::{USERS, caller_id};
 
 /// How many parties of a new call's verbs are planned in advance. Each may cost a signature.

@@ -32,6 +32,7 @@ use holdline_model::{
 };
 use holdline_registrar::LocatedUri;
 use holdline_routing::{OurContact, Routing, Rules, TrunkChoice, TrunkRequest, is_number, secured};
+use holdline_sip::header::diversion::{DIVERSION, HISTORY_INFO};
 use holdline_sip::header::in_uri::unescaped;
 use holdline_sip::message::{Builder, HeaderName, Message, ReceivedRequest, Uri};
 
@@ -43,7 +44,6 @@ use super::rewrite::Rewriter;
 use super::{CallNumbers, Caller, Destinations, Router, Unroutable};
 use crate::DropReason;
 use crate::controller::Redirected;
-use crate::diversion::{DIVERSION, HISTORY_INFO};
 use crate::stir::IDENTITY;
 use crate::stir::passport::Passports;
 

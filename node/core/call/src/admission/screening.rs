@@ -8,13 +8,13 @@
 use holdline_leg::header_policy::is_named;
 use holdline_model::{CallRecord, Flow, LegId, Millis};
 use holdline_routing::{Routing, is_extension};
+use holdline_sip::header::diversion::{DIVERSION, HISTORY_INFO, Hop};
 use holdline_sip::message::{Address, HeaderName, Message};
 
 use super::Caller;
 use super::parties::Parties;
 use super::stir::Presented;
 use super::transfer::uri_of;
-use crate::diversion::{DIVERSION, HISTORY_INFO, Hop};
 use crate::{USERS, caller_id};
 
 /// A call that leaves the tenant of the party that pays for it.

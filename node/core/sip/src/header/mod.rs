@@ -2,4 +2,5 @@
 //!
 //! These modules only parse and format. What a value means for a call is decided in `node/core/call`.
 
+pub mod diversion;
 pub mod in_uri;
