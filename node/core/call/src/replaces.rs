@@ -14,54 +14,30 @@ use holdline_model::{CallId, CallIdentifier, CallRecord, Dialog, IdentifierKind,
 use holdline_routing::OurContact;
 use holdline_sip::digest::fingerprint;
 use holdline_sip::header::in_uri::{escaped, unescaped};
+use holdline_sip::header::replaces::DialogName;
 use holdline_sip::message::{Address, Uri};
 
-/// A reference to a dialog. `to_tag` is the tag of the message's recipient.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct DialogName<'a> {
-    pub(crate) call_id: &'a str,
-    pub(crate) to_tag: &'a str,
-    pub(crate) from_tag: &'a str,
-    /// `early-only` (RFC 3891 section 3).
-    pub(crate) is_early_only: bool,
-}
-
-impl<'a> DialogName<'a> {
-    /// Parses a Replaces value.
-    pub(crate) fn of_replaces(value: &'a str) -> Option<Self> {
-        Self::parse(value, ["to-tag", "from-tag"])
-    }
-
-    /// Parses a Target-Dialog value. The local tag is treated as the recipient's.
-    pub(crate) fn of_target_dialog(value: &'a str) -> Option<Self> {
-        Self::parse(value, ["local-tag", "remote-tag"])
-    }
-
-    fn parse(value: &'a str, names: [&str; 2]) -> Option<Self> {
-        let mut parts = value.split(';').map(str::trim);
-        let call_id = parts.next().filter(|call_id| !call_id.is_empty())?;
-        let mut to_tag = None;
-        let mut from_tag = None;
-        let mut is_early_only = false;
-        let [to_name, from_name] = names;
-        for part in parts {
-            let (name, tag) = part.split_once('=').unwrap_or((part, ""));
-            let name = name.trim();
-            let tag = tag.trim();
-            if name.eq_ignore_ascii_case(to_name) {
-                to_tag = Some(tag);
-            } else if name.eq_ignore_ascii_case(from_name) {
-                from_tag = Some(tag);
-            } else if name.eq_ignore_ascii_case("early-only") {
-                is_early_only = true;
-            }
-        }
-        Some(Self { call_id, to_tag: to_tag?, from_tag: from_tag?, is_early_only })
-    }
-
+/// Finds what a dialog reference names among our calls.
+pub(crate) trait DialogLookup {
     /// Returns the call that the reference identifies, from our tag or from the Call-ID of a
     /// handed-over reference.
-    pub(crate) fn call(&self) -> Option<CallId> {
+    fn call(&self) -> Option<CallId>;
+
+    /// Returns whether this is a handed-over reference, which we created when relaying a REFER.
+    fn is_handed_over(&self) -> bool;
+
+    /// Returns the side of `record` whose dialog matches this reference, in either form.
+    fn side_in(&self, record: &CallRecord) -> Option<Side>;
+
+    /// Returns whether this is the early dialog of a call's caller.
+    fn is_ringing_caller_of(&self, record: &CallRecord) -> bool;
+
+    /// Returns the dialog opposite the referenced one, if the call is answered and has not ended.
+    fn other_dialog<'r>(&self, record: &'r CallRecord) -> Option<(Side, &'r Dialog)>;
+}
+
+impl DialogLookup for DialogName<'_> {
+    fn call(&self) -> Option<CallId> {
         let of = |text: &str| {
             use IdentifierKind::{CalleeTag, CallerTag, HandedOver};
             let identifier = CallIdentifier::from_tag(text.as_bytes())?;
@@ -73,28 +49,12 @@ impl<'a> DialogName<'a> {
         of(self.to_tag).or_else(|| of(self.from_tag))
     }
 
-    /// Returns whether this is a handed-over reference, which we created when relaying a REFER.
-    pub(crate) fn is_handed_over(&self) -> bool {
+    fn is_handed_over(&self) -> bool {
         let identifier = CallIdentifier::from_tag(self.call_id.as_bytes());
         identifier.is_some_and(|identifier| identifier.kind == IdentifierKind::HandedOver)
     }
 
-    /// Builds the handed-over reference, or returns `None` if the dialog is not ours.
-    ///
-    /// It reveals none of the dialog's identifiers, and creating it requires all three.
-    fn handed_over(&self) -> Option<String> {
-        let call = self.call().filter(|_| !self.is_handed_over())?;
-        let is_ours = CallIdentifier::from_tag(self.to_tag.as_bytes()).is_some();
-        let (ours, theirs) =
-            if is_ours { (self.to_tag, self.from_tag) } else { (self.from_tag, self.to_tag) };
-        let call_id = CallIdentifier::handed_over(call);
-        let [to_tag, from_tag] = proof_of(self.call_id, ours, theirs);
-        let early = if self.is_early_only { ";early-only" } else { "" };
-        Some(format!("{call_id};to-tag={to_tag};from-tag={from_tag}{early}"))
-    }
-
-    /// Returns the side of `record` whose dialog matches this reference, in either form.
-    pub(crate) fn side_in(&self, record: &CallRecord) -> Option<Side> {
+    fn side_in(&self, record: &CallRecord) -> Option<Side> {
         let is_named = |dialog: &Dialog| {
             let Some((ours, theirs)) = tag_of(&dialog.local).zip(tag_of(&dialog.remote)) else {
                 return false;
@@ -110,20 +70,32 @@ impl<'a> DialogName<'a> {
         })
     }
 
-    /// Returns whether this is the early dialog of a call's caller.
-    pub(crate) fn is_ringing_caller_of(&self, record: &CallRecord) -> bool {
+    fn is_ringing_caller_of(&self, record: &CallRecord) -> bool {
         let admission = &record.admission;
         record.phase == Phase::Inviting
             && self.call_id == admission.call_id
             && [self.to_tag, self.from_tag].contains(&admission.from_tag.as_str())
     }
 
-    /// Returns the dialog opposite the referenced one, if the call is answered and has not ended.
-    pub(crate) fn other_dialog<'r>(&self, record: &'r CallRecord) -> Option<(Side, &'r Dialog)> {
+    fn other_dialog<'r>(&self, record: &'r CallRecord) -> Option<(Side, &'r Dialog)> {
         let is_up = matches!(record.phase, Phase::Answered | Phase::Confirmed);
         let other = self.side_in(record).filter(|_| is_up)?.other();
         Some((other, record.dialog(record.end_leg(other)?)?))
     }
+}
+
+/// Builds the handed-over reference, or returns `None` if the dialog is not ours.
+///
+/// It reveals none of the dialog's identifiers, and creating it requires all three.
+fn handed_over(name: &DialogName<'_>) -> Option<String> {
+    let call = name.call().filter(|_| !name.is_handed_over())?;
+    let is_ours = CallIdentifier::from_tag(name.to_tag.as_bytes()).is_some();
+    let (ours, theirs) =
+        if is_ours { (name.to_tag, name.from_tag) } else { (name.from_tag, name.to_tag) };
+    let call_id = CallIdentifier::handed_over(call);
+    let [to_tag, from_tag] = proof_of(name.call_id, ours, theirs);
+    let proof = DialogName { call_id: &call_id, to_tag: &to_tag, from_tag: &from_tag, ..*name };
+    Some(proof.to_replaces())
 }
 
 /// Hashes a dialog's identifiers into two tags that prove knowledge of them.
@@ -136,17 +108,21 @@ fn proof_of(call_id: &str, ours: &str, theirs: &str) -> [String; 2] {
 
 /// Formats a Replaces value for the peer of a dialog.
 pub(crate) fn replaces(dialog: &Dialog, is_early_only: bool) -> Option<String> {
-    let ours = tag_of(&dialog.local)?;
-    let theirs = tag_of(&dialog.remote)?;
-    let early = if is_early_only { ";early-only" } else { "" };
-    Some(format!("{};to-tag={theirs};from-tag={ours}{early}", dialog.call_id))
+    Some(DialogName { is_early_only, ..name_for_peer(dialog)? }.to_replaces())
 }
 
 /// Formats a Target-Dialog value for the peer of a dialog.
 pub(crate) fn target_dialog(dialog: &Dialog) -> Option<String> {
-    let ours = tag_of(&dialog.local)?;
-    let theirs = tag_of(&dialog.remote)?;
-    Some(format!("{};local-tag={theirs};remote-tag={ours}", dialog.call_id))
+    Some(name_for_peer(dialog)?.to_target_dialog())
+}
+
+fn name_for_peer(dialog: &Dialog) -> Option<DialogName<'_>> {
+    Some(DialogName {
+        call_id: &dialog.call_id,
+        to_tag: tag_of(&dialog.remote)?,
+        from_tag: tag_of(&dialog.local)?,
+        is_early_only: false,
+    })
 }
 
 /// Rewrites a Refer-To for the other side. A reference to one of our dialogs becomes a handed-over
@@ -180,7 +156,7 @@ fn handed_over_in(field: &str) -> Option<String> {
         // Already converted: it has come back through another switch.
         return Some(field.to_owned());
     }
-    let name_of_it = dialog.handed_over()?;
+    let name_of_it = handed_over(&dialog)?;
     Some(format!("{name}={}", escaped(&name_of_it)))
 }
 

@@ -18,6 +18,7 @@ use holdline_registrar::Registrar;
 use holdline_routing::{RedirectPolicy, ReferPolicy, Routing, Trust, with_number};
 use holdline_sip::header::diversion::{DIVERSION, HISTORY_INFO, Hop};
 use holdline_sip::header::in_uri::as_request_uri;
+use holdline_sip::header::replaces::DialogName;
 use holdline_sip::message::{Address, HeaderName, Message, ReceivedRequest};
 
 use super::messages::{contacts, synthetic_invite, with_from};
@@ -28,7 +29,7 @@ use super::screening::Departure;
 use super::transfer::{authorized, replaced, uri_of};
 use super::{Caller, IdentifiedCall, NamedDialogs, Router, Unroutable};
 use crate::environment::Environment;
-use crate::replaces::{self, DialogName};
+use crate::replaces::{self, DialogLookup};
 use crate::{USERS, caller_id, link, referral};
 
 /// The URI in an INVITE of which only the absence of other headers matters.

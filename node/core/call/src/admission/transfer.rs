@@ -8,10 +8,11 @@
 use holdline_model::{CallId, CallRecord, LegId, Name, Target};
 use holdline_registrar::{Registrar, USERS};
 use holdline_routing::Routing;
+use holdline_sip::header::replaces::DialogName;
 use holdline_sip::message::{HeaderName, Message};
 
 use super::Caller;
-use crate::replaces::{self, DialogName};
+use crate::replaces::{self, DialogLookup};
 
 /// The resolved dialog references of an INVITE.
 #[derive(Debug, Default)]

@@ -24,6 +24,7 @@ use holdline_model::{
     Phase, Referral, Side, Target, TransferKind,
 };
 use holdline_routing::ReferPolicy;
+use holdline_sip::header::replaces::DialogName;
 use holdline_sip::message::{HeaderName, Message, Method, ReceivedRequest, reason_phrase};
 use serde::{Deserialize, Serialize};
 
@@ -33,7 +34,7 @@ use super::relay::{self, Relay};
 use super::scope::{CallEvent, NO_DIALOG, Referred, Scope, TOO_MANY};
 use super::{dialer, hangup, relocation};
 use crate::rejection::Rejection;
-use crate::replaces::{self, DialogName};
+use crate::replaces::{self, DialogLookup};
 use crate::{DropReason, Event, RejectReason, TransferOutcome, link, referral};
 
 /// The lifetime of the subscription that we announce, in seconds. It covers the longest ringing.

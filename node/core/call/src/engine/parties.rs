@@ -4,12 +4,13 @@
 use std::borrow::Cow;
 
 use holdline_model::{CallId, LegId, Millis, TransferKind};
+use holdline_sip::header::replaces::DialogName;
 use holdline_sip::message::{HeaderName, ReceivedRequest};
 
 use super::CallEngine;
 use crate::admission::PartyOrder;
 use crate::controller::{CallEvent, CallInput, Referred, Unreached};
-use crate::replaces::{self, DialogName};
+use crate::replaces::{self, DialogLookup};
 
 impl CallEngine {
     /// Routes the parties that the call that was just handled has asked for.

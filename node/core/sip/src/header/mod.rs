@@ -4,3 +4,4 @@
 
 pub mod diversion;
 pub mod in_uri;
+pub mod replaces;
