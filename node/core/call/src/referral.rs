@@ -1,4 +1,4 @@
-//! Reads a REFER (RFC 3515), and recognizes a target that only the transferor's own server knows.
+//! Recognizes a target of a REFER (RFC 3515) that only the transferor's own server knows.
 //!
 //! Microsoft Teams refers to a URI at its own proxy, and expects an INVITE there with that URI and its
 //! Referred-By unchanged. It does so for a phone number too, which it then calls itself.
@@ -8,35 +8,10 @@
 
 use holdline_model::Name;
 use holdline_routing::{Routing, Trunk, TrunkRole, is_number};
-use holdline_sip::header::in_uri::as_request_uri;
-use holdline_sip::message::{Address, HeaderName, Message, Uri};
+use holdline_sip::header::refer::{referrer, replaces_in, target};
+use holdline_sip::message::{HeaderName, Message, Uri};
 
 use crate::replaces;
-
-/// The maximum size of a Referred-By that is passed on. That of Teams has up to 400 bytes.
-const MAX_REFERRER_BYTES: usize = 1_024;
-
-/// Returns the Request-URI that a REFER names, unless it asks for another method than INVITE.
-pub(crate) fn target(refer: &Message) -> Option<&str> {
-    let uri = Uri::parse(Address::parse(refer.header(HeaderName::ReferTo)?).ok()?.uri).ok()?;
-    let is_call = uri.param("method").is_none_or(|method| method == "INVITE");
-    is_call.then(|| as_request_uri(uri.raw))
-}
-
-/// Returns the value of a REFER's Referred-By and its URI, if it can be copied into an INVITE (RFC 3892
-/// section 3).
-pub(crate) fn referrer(refer: &Message) -> Option<(&str, &str)> {
-    let value = std::str::from_utf8(refer.header(HeaderName::ReferredBy)?).ok()?.trim();
-    let is_plain = value.len() <= MAX_REFERRER_BYTES && !value.contains(char::is_control);
-    let address = Address::parse(value.as_bytes()).ok().filter(|_| is_plain)?;
-    Some((value, address.uri))
-}
-
-/// Returns whether the sender of a REFER wants NOTIFYs (RFC 4488).
-pub(crate) fn is_subscribed(refer: &Message) -> bool {
-    let is_false = |value: &[u8]| value.trim_ascii().to_ascii_lowercase().starts_with(b"false");
-    !refer.header_named("Refer-Sub").is_some_and(is_false)
-}
 
 /// Returns the trunk to which the INVITE for a REFER from `transferor` goes back, or `None` if its
 /// target is to be routed.
@@ -61,7 +36,6 @@ pub(crate) fn returns_to<'a>(
     let is_opaque = |(_, referrer): (&str, &str)| {
         Uri::parse(referrer).is_ok_and(|referrer| referrer.is_sip() && referrer.user.is_none())
     };
-    let has_context =
-        referrer(refer).is_some_and(is_opaque) || replaces::replaces_in(refer_to).is_some();
+    let has_context = referrer(refer).is_some_and(is_opaque) || replaces_in(refer_to).is_some();
     (has_context || !is_number(uri.raw)).then_some(trunk)
 }

@@ -138,15 +138,6 @@ pub(crate) fn dialog_in(refer_to: &[u8]) -> Option<String> {
     uri.headers?.split('&').find_map(handed_over_in)
 }
 
-/// Returns the value of the `Replaces` URI header of a Refer-To.
-pub(crate) fn replaces_in(refer_to: &[u8]) -> Option<String> {
-    let uri = Uri::parse(Address::parse(refer_to).ok()?.uri).ok()?;
-    let mut fields = uri.headers?.split('&').filter_map(|field| field.split_once('='));
-    let (_, value) = fields.find(|(name, _)| name.eq_ignore_ascii_case("Replaces"))?;
-    // Control characters would allow header injection.
-    unescaped(value).filter(|value| !value.contains(char::is_control))
-}
-
 /// Converts a URI header to the handed-over form if it is a Replaces for one of our dialogs.
 fn handed_over_in(field: &str) -> Option<String> {
     let (name, value) = field.split_once('=')?;

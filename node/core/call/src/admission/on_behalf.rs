@@ -18,6 +18,8 @@ use holdline_registrar::Registrar;
 use holdline_routing::{RedirectPolicy, ReferPolicy, Routing, Trust, with_number};
 use holdline_sip::header::diversion::{DIVERSION, HISTORY_INFO, Hop};
 use holdline_sip::header::in_uri::as_request_uri;
+use holdline_sip::header::refer;
+use holdline_sip::header::refer::replaces_in;
 use holdline_sip::header::replaces::DialogName;
 use holdline_sip::message::{Address, HeaderName, Message, ReceivedRequest};
 
@@ -29,7 +31,7 @@ use super::screening::Departure;
 use super::transfer::{authorized, replaced, uri_of};
 use super::{Caller, IdentifiedCall, NamedDialogs, Router, Unroutable};
 use crate::environment::Environment;
-use crate::replaces::{self, DialogLookup};
+use crate::replaces::DialogLookup as _;
 use crate::{USERS, caller_id, link, referral};
 
 /// The URI in an INVITE of which only the absence of other headers matters.
@@ -119,13 +121,13 @@ impl Router<'_> {
         let (side, stays) =
             record.side_of(leg).zip(record.opposite(leg)).ok_or(denied("the call has changed"))?;
         let refer_to = refer.header(HeaderName::ReferTo).unwrap_or_default();
-        let mut uri = referral::target(refer).ok_or(denied("Refer-To does not ask for a call"))?;
-        let claimed = referral::referrer(refer);
-        let is_subscribed = referral::is_subscribed(refer);
+        let mut uri = refer::target(refer).ok_or(denied("Refer-To does not ask for a call"))?;
+        let claimed = refer::referrer(refer);
+        let is_subscribed = refer::is_subscribed(refer);
         let refer = Some(Refer { cseq: refer.cseq().number, is_subscribed });
 
         let mut named = NamedDialogs::default();
-        let value = replaces::replaces_in(refer_to);
+        let value = replaces_in(refer_to);
         match (value.as_deref().and_then(DialogName::of_replaces), other) {
             (None, _) => {}
             // The dialog is not ours, but may be known where the URI leads.

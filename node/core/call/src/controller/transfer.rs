@@ -24,6 +24,7 @@ use holdline_model::{
     Phase, Referral, Side, Target, TransferKind,
 };
 use holdline_routing::ReferPolicy;
+use holdline_sip::header::refer::replaces_in;
 use holdline_sip::header::replaces::DialogName;
 use holdline_sip::message::{HeaderName, Message, Method, ReceivedRequest, reason_phrase};
 use serde::{Deserialize, Serialize};
@@ -34,7 +35,7 @@ use super::relay::{self, Relay};
 use super::scope::{CallEvent, NO_DIALOG, Referred, Scope, TOO_MANY};
 use super::{dialer, hangup, relocation};
 use crate::rejection::Rejection;
-use crate::replaces::{self, DialogLookup};
+use crate::replaces::{self, DialogLookup as _};
 use crate::{DropReason, Event, RejectReason, TransferOutcome, link, referral};
 
 /// The lifetime of the subscription that we announce, in seconds. It covers the longest ringing.
@@ -222,7 +223,7 @@ pub(super) fn on_refer(
 /// server knows it, or it is in another call and would not understand Replaces.
 fn needs_switch(cx: &Scope<'_>, from: LegId, refer: &Message) -> bool {
     let lacks_refer = || {
-        let value = replaces::replaces_in(refer.header(HeaderName::ReferTo)?)?;
+        let value = replaces_in(refer.header(HeaderName::ReferTo)?)?;
         let name = DialogName::of_replaces(&value)?;
         let other = cx.users.directory.call(name.call()?).ok()??;
         let (_, dialog) = name.other_dialog(&other)?;

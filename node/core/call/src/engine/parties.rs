@@ -4,13 +4,14 @@
 use std::borrow::Cow;
 
 use holdline_model::{CallId, LegId, Millis, TransferKind};
+use holdline_sip::header::refer::replaces_in;
 use holdline_sip::header::replaces::DialogName;
 use holdline_sip::message::{HeaderName, ReceivedRequest};
 
 use super::CallEngine;
 use crate::admission::PartyOrder;
 use crate::controller::{CallEvent, CallInput, Referred, Unreached};
-use crate::replaces::{self, DialogLookup};
+use crate::replaces::DialogLookup as _;
 
 impl CallEngine {
     /// Routes the parties that the call that was just handled has asked for.
@@ -38,7 +39,7 @@ impl CallEngine {
     /// Routes the target of a REFER that a call is to carry out.
     fn route_refer(&mut self, now: Millis, id: CallId, leg: LegId, request: ReceivedRequest) {
         let Some(record) = self.record(id).map(Cow::into_owned) else { return };
-        let named = request.message.header(HeaderName::ReferTo).and_then(replaces::replaces_in);
+        let named = request.message.header(HeaderName::ReferTo).and_then(replaces_in);
         let other =
             named.and_then(|value| self.find_call(DialogName::of_replaces(&value)?.call()?));
         let party = self.router().referred(now, &record, other.as_ref(), leg, &request.message);

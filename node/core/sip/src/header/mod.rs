@@ -4,4 +4,5 @@
 
 pub mod diversion;
 pub mod in_uri;
+pub mod refer;
 pub mod replaces;
