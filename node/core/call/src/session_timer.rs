@@ -13,6 +13,7 @@
 
 use holdline_leg::header_policy::TimerRewrite;
 use holdline_model::{AddedFields, CallRecord, Millis, SessionTimer, Target};
+use holdline_sip::header::session_timer::{expires, seconds, supports_timers};
 use holdline_sip::message::{HeaderName, Message};
 
 use crate::CallOptions;
@@ -116,33 +117,11 @@ pub(crate) fn expiry(
     Some(at.plus_ms(u64::from(seconds.max(1)) * 1_000))
 }
 
-/// Returns the headers of an in-dialog request of our own that refreshes the session.
-pub(crate) fn request(expires_s: u64, refresher: &str) -> Vec<(HeaderName, Vec<u8>)> {
-    let expires = format!("{expires_s};refresher={refresher}").into();
-    vec![(HeaderName::Supported, "timer".into()), (HeaderName::SessionExpires, expires)]
-}
-
 /// Returns whether the switch must refresh the session: the mode is `Insert` and no peer is the
 /// refresher.
 pub(crate) fn is_ours(record: &CallRecord) -> bool {
     let is_timed = record.answer.as_ref().is_some_and(|response| response.session_by.is_some());
     record.admission.timer == SessionTimer::Insert && !is_timed
-}
-
-/// Returns whether the sender of a message supports session timers.
-fn supports_timers(message: &Message) -> bool {
-    let lists = |name| message.list(name).iter().any(|option| option.eq_ignore_ascii_case("timer"));
-    lists(HeaderName::Supported) || lists(HeaderName::Require) || expires(message).is_some()
-}
-
-/// Returns the Session-Expires interval in seconds.
-pub(crate) fn expires(message: &Message) -> Option<u32> {
-    seconds(message.header(HeaderName::SessionExpires)?)
-}
-
-fn seconds(value: &[u8]) -> Option<u32> {
-    let value = std::str::from_utf8(value).ok()?;
-    value.split(';').next()?.trim().parse().ok()
 }
 
 fn field<'a>(target: &'a Target, name: &str) -> Option<&'a str> {

@@ -32,6 +32,7 @@ use holdline_model::{
     Millis, Offer, OfferAnswered, Phase, Sdp, Side, limits,
 };
 use holdline_sdp::is_mismatched;
+use holdline_sip::header::session_timer::refresh_fields;
 use holdline_sip::message::{Message, Method};
 use serde::{Deserialize, Serialize};
 
@@ -213,7 +214,7 @@ pub(super) fn send_offer(cx: &mut Scope<'_>, leg: LegId, resend_at: Option<Milli
         Method::Invite,
         Content::Offer(&offer.sdp),
     );
-    let timer = offer.session_s.map(|seconds| session_timer::request(seconds.into(), "uas"));
+    let timer = offer.session_s.map(|seconds| refresh_fields(seconds.into(), "uas"));
     cx.leg(leg).send(
         dialog,
         Request {

@@ -33,6 +33,7 @@ use holdline_model::{
     CallChange, CallRecord, Dialog, Flow, LegId, LocalRequest, Millis, Name, Phase, Relocation,
     Side, Target, Transport,
 };
+use holdline_sip::header::session_timer::refresh_fields;
 use holdline_sip::message::{Address, HeaderName, Message, Method, Uri};
 use serde::{Deserialize, Serialize};
 
@@ -483,7 +484,7 @@ impl Liveness {
             .and_then(|schedule| schedule.refresh_s)
             .filter(|_| !watch.no_update && watch.checked != Some((to, cseq)))
         {
-            Some(expires_s) => (Method::Update, session_timer::request(expires_s, "uac")),
+            Some(expires_s) => (Method::Update, refresh_fields(expires_s, "uac")),
             None => (Method::Options, vec![(HeaderName::Accept, "application/sdp".into())]),
         };
         cx.leg(to).send(

@@ -6,3 +6,4 @@ pub mod diversion;
 pub mod in_uri;
 pub mod refer;
 pub mod replaces;
+pub mod session_timer;
