@@ -11,10 +11,11 @@ use holdline_model::{
     Subscription, SubscriptionState, Target, Watch,
 };
 use holdline_routing::{Trunk, TrunkRole, Trust};
+use holdline_sip::header::event::{event_package, token_and};
 use holdline_sip::message::{HeaderName, Method};
 
 use super::{Destinations, IdentifiedCall, NamedDialogs, OUT_OF_REACH, Router, Unroutable};
-use crate::controller::{DIALOG_INFO, event_package, token_and};
+use crate::controller::DIALOG_INFO;
 use crate::{DropReason, RejectReason};
 
 const BAD_EVENT: Unroutable =

@@ -101,7 +101,7 @@ pub(crate) use orders::{over_quota, too_many_orders};
 pub(crate) use scope::PendingOrder;
 use scope::{Agenda, CallLeg, Scope};
 pub(crate) use scope::{CallEvent, Ctx, NO_DIALOG, Outbox, Referred, Unreached};
-pub(crate) use standalone::{DIALOG_INFO, Standalone, StandaloneInput, event_package, token_and};
+pub(crate) use standalone::{DIALOG_INFO, Standalone, StandaloneInput};
 
 /// The maximum exponent of the backoff between retries of a proposal. Backing off avoids adding
 /// load to a cluster that is already slow.

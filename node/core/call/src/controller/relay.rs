@@ -22,6 +22,7 @@ use holdline_model::{
     Notice, Phase, Pracked, Sdp, Updated, limits,
 };
 use holdline_routing::{TrunkRole, Trust};
+use holdline_sip::header::event::event_package;
 use holdline_sip::message::{HeaderName, Message, Method, ReceivedRequest};
 use serde::{Deserialize, Serialize};
 
@@ -282,7 +283,7 @@ fn is_unbilled_message(cx: &Scope<'_>, from: LegId, to: LegId, request: &Message
 /// Returns whether a peer may send this NOTIFY. Phones treat some events as commands, such as
 /// auto-answer or reboot, so only trusted trunks may send events outside [`INFORMING`].
 fn may_notify(cx: &Scope<'_>, from: LegId, request: &Message) -> bool {
-    let event = super::event_package(request).unwrap_or_default();
+    let event = event_package(request).unwrap_or_default();
     INFORMING.iter().any(|known| event.eq_ignore_ascii_case(known))
         || cx.env.routing.trust_in(cx.record, cx.view(from).trunk()) == Trust::Internal
 }

@@ -9,6 +9,7 @@ use holdline_leg::reply::{self, ErrorResponse};
 use holdline_model::limit::Operation;
 use holdline_model::{CallId, Epoch, IdentifierKey, Millis, SlotId, StandaloneRecord};
 use holdline_registrar::hash_request;
+use holdline_sip::header::event::token_and;
 use holdline_sip::message::{HeaderName, Method, ReceivedRequest};
 
 use super::CallEngine;
@@ -16,7 +17,7 @@ use super::identify::{Identified, without_tech_prefix};
 use super::read_barrier::AwaitingApply;
 use super::timers::{Timer, Timers};
 use crate::admission::{IdentifiedCall, NamedDialogs, Unroutable};
-use crate::controller::{CallFate, Ctx, NO_DIALOG, Standalone, StandaloneInput, token_and};
+use crate::controller::{CallFate, Ctx, NO_DIALOG, Standalone, StandaloneInput};
 use crate::rejection::Rejection;
 use crate::{CallOptions, DropReason, RejectReason};
 

@@ -3,6 +3,7 @@
 //! These modules only parse and format. What a value means for a call is decided in `node/core/call`.
 
 pub mod diversion;
+pub mod event;
 pub mod in_uri;
 pub mod refer;
 pub mod replaces;

@@ -25,6 +25,7 @@ use holdline_model::{
     SubscriptionEnd, SubscriptionState, Target, limits,
 };
 use holdline_routing::Trust;
+use holdline_sip::header::event::event_package;
 use holdline_sip::message::{Builder, HeaderName, Message, Method, ReceivedRequest};
 
 use super::scope::{TOO_MANY, is_from};
@@ -560,28 +561,4 @@ impl Standalone {
 /// 4.1.2.2 and 4.2.2).
 const fn ends_subscription(status: u16) -> bool {
     matches!(status, 404 | 405 | 410 | 416 | 480..=485 | 489 | 501 | 604)
-}
-
-/// Returns the event package of a request, which is empty without an Event header. Returns `None` if
-/// it names several, because its recipient might act on another one than the switch has checked.
-pub(crate) fn event_package(message: &Message) -> Option<&str> {
-    let mut values = message.header_values(HeaderName::Event);
-    let is_list =
-        values.next().is_some_and(|header| header.contains(&b',')) || values.next().is_some();
-    (!is_list).then(|| token_and(message, HeaderName::Event, "").0)
-}
-
-/// Splits the value of a header such as Event into its first token and one of its parameters.
-pub(crate) fn token_and<'a>(
-    message: &'a Message,
-    name: HeaderName,
-    parameter: &str,
-) -> (&'a str, Option<&'a str>) {
-    let value = message.header(name).and_then(|bytes| std::str::from_utf8(bytes).ok());
-    let mut parts = value.unwrap_or_default().split(';').map(str::trim);
-    let token = parts.next().unwrap_or_default();
-    let found = parts
-        .filter_map(|part| part.split_once('='))
-        .find(|pair| pair.0.trim().eq_ignore_ascii_case(parameter));
-    (token, found.map(|(_, value)| value.trim()))
 }

@@ -13,9 +13,10 @@ use holdline_model::{
     BranchFailure, Dialog, LegId, Millis, Side, SubscriptionEnd, SubscriptionState, Target,
     Transport, limits,
 };
+use holdline_sip::header::event::token_and;
 use holdline_sip::message::{HeaderName, Message, Method, ReceivedRequest};
 
-use super::{Standalone, ends_subscription, token_and};
+use super::{Standalone, ends_subscription};
 use crate::DropReason;
 use crate::controller::dialer::rank;
 use crate::controller::scope::is_from;
