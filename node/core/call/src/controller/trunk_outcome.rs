@@ -8,7 +8,8 @@ use holdline_leg::reply::status_of;
 use holdline_model::hash::fnv1a;
 use holdline_model::{CallRecord, Cause, EndReason, LegId, Millis, Name, Target, TrunkAttempt};
 use holdline_routing::{CallOutcome, InviteOutcome, Trunk};
-use holdline_sip::message::{HeaderName, Message};
+use holdline_sip::header::retry_after;
+use holdline_sip::message::Message;
 
 use super::scope::Scope;
 use crate::caller_id::without_parameters;
@@ -112,7 +113,9 @@ impl TrunkReport {
             100 => return,
             101..=299 => InviteOutcome::Progress,
             503 if has_other_address(cx.record, attempt) => InviteOutcome::AddressFailed,
-            status => InviteOutcome::Failed { status, retry_after_s: retry_after(message) },
+            status => {
+                InviteOutcome::Failed { status, retry_after_s: retry_after::seconds(message) }
+            }
         };
         if !std::mem::replace(&mut self.is_outcome_reported, true) || status == 503 {
             self.report(cx, attempt, result);
@@ -201,11 +204,4 @@ fn age_ms(record: &CallRecord, now: Millis) -> u32 {
 fn has_other_address(record: &CallRecord, attempt: u16) -> bool {
     let Some([this, next, ..]) = record.targets.get(usize::from(attempt)..) else { return false };
     this.trunk == next.trunk && this.uri == next.uri && this.trunk.as_str() != Target::USERS
-}
-
-/// Parses the seconds of Retry-After, ignoring any comment or parameters (RFC 3261 section 20.33).
-fn retry_after(message: &Message) -> Option<u32> {
-    let value = std::str::from_utf8(message.header(HeaderName::RetryAfter)?).ok()?;
-    let digits = value.trim_start().split(|c: char| !c.is_ascii_digit()).next()?;
-    digits.parse().ok()
 }

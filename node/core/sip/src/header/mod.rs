@@ -7,4 +7,5 @@ pub mod event;
 pub mod in_uri;
 pub mod refer;
 pub mod replaces;
+pub mod retry_after;
 pub mod session_timer;
