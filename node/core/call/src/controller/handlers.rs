@@ -310,8 +310,11 @@ impl Handlers {
             }
             (Method::Ack, true) => self.reinvites.on_ack(cx, leg, request),
             (Method::Cancel, true) => reinvite::on_cancel(cx, leg, &request),
-            _ if transfer::is_retransmission(cx, leg, &request) => self.transfers.on_accepted(),
-            _ if self.relay.is_retransmission(cx, leg, &request) => {}
+            _ if transfer::is_accepted(cx.record, leg, &request.message) => {
+                transfer::send_accepted(cx, leg, &request);
+                self.transfers.on_accepted();
+            }
+            _ if self.relay.absorb_retransmission(cx, leg, &request) => {}
             _ => match self.relay.check_order(cx, leg, &request.message) {
                 Some(rejection) => cx.out.reject(&request, rejection),
                 None => self.on_new_request(cx, leg, request),
@@ -698,7 +701,7 @@ impl Handlers {
     /// Acts on the committed dialing of a further party.
     fn on_dial(&mut self, cx: &mut Scope<'_>, party: &Dial, trigger: Option<CallEvent>) {
         if let Some(CallEvent::Request(leg, refer)) = &trigger {
-            transfer::is_retransmission(cx, *leg, refer);
+            transfer::send_accepted(cx, *leg, refer);
             transfer::report(cx, TransferKind::Transfer, TransferOutcome::Started);
         } else if party.is_rescue() {
             transfer::report(cx, TransferKind::Rescue, TransferOutcome::Started);

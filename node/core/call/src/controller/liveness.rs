@@ -433,7 +433,7 @@ impl Liveness {
                     watch.silent_at.get_or_insert(now.plus_ms(timeout_ms));
                 }
                 self.schedule_next(cx, side);
-            } else if self.has_turn(cx, side, leg.id) {
+            } else if self.take_turn(cx, side, leg.id) {
                 let request = cx.next_request(leg.id);
                 cx.propose(CallChange::LocalRequest(request), None);
                 return true;
@@ -457,7 +457,7 @@ impl Liveness {
     }
 
     /// Returns whether a probe that is due may be sent. One of a stranded leg may be postponed to its turn.
-    fn has_turn(&mut self, cx: &Scope<'_>, side: Side, leg: LegId) -> bool {
+    fn take_turn(&mut self, cx: &Scope<'_>, side: Side, leg: LegId) -> bool {
         let Some(watch) = self.watch(side) else { return true };
         if std::mem::take(&mut watch.has_turn) || !cx.is_stranded(leg) {
             return true;

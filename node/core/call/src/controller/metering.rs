@@ -86,13 +86,13 @@ impl CallMeter {
         change: &CallChange,
     ) {
         let size = || bytes_of(record) / BYTES_PER_COMMIT;
-        if !self.is_within_allowance(env, now, record) {
+        if !self.check_allowance(env, now, record) {
             if let Some(quota) = self.quota_of_actor(env, users, record) {
                 quota.charge(now, 1 + size());
             }
         } else if self.caller.is_some() {
             let is_failure = matches!(change, CallChange::Fail(_) | CallChange::DialFailed(_));
-            let metered = match self.has_carrier(env, record) {
+            let metered = match self.detect_carrier(env, record) {
                 true => usize::from(is_failure) * COMMITS_PER_FAILURE,
                 false => 1,
             };
@@ -126,19 +126,21 @@ impl CallMeter {
             quota.note_limited(now);
             return Some(now + env.options.retry_after);
         }
-        if self.is_within_allowance(env, now, record) {
+        if self.check_allowance(env, now, record) {
             return None;
         }
         self.quota_of_actor(env, users, record)?.retry_at(now, WorkKind::Change, record.call.nonce)
     }
 
-    fn is_within_allowance(&mut self, env: &Environment, now: Millis, record: &CallRecord) -> bool {
+    /// Returns whether the call is within its allowance. A carrier that it depends on is remembered.
+    fn check_allowance(&mut self, env: &Environment, now: Millis, record: &CallRecord) -> bool {
         let step = u64::from(record.step.0);
         let earned = now.since(record.admission.at) / ALLOWANCE_INTERVAL_MS;
-        step < ALLOWANCE || (step < ALLOWANCE + earned && self.has_carrier(env, record))
+        step < ALLOWANCE || (step < ALLOWANCE + earned && self.detect_carrier(env, record))
     }
 
-    fn has_carrier(&mut self, env: &Environment, record: &CallRecord) -> bool {
+    /// Returns whether a carrier takes part or has done so, and remembers that.
+    fn detect_carrier(&mut self, env: &Environment, record: &CallRecord) -> bool {
         let inbound = (!record.is_placed()).then_some(&record.admission.trunk);
         let mut trunks = record.targets.iter().map(|target| &target.trunk).chain(inbound);
         self.has_carrier = self.has_carrier || trunks.any(|trunk| env.is_carrier_trunk(trunk));

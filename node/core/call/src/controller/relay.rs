@@ -85,7 +85,7 @@ impl Relay {
     }
 
     /// Handles a retransmitted request. Returns `false` if the request is new.
-    pub(super) fn is_retransmission(
+    pub(super) fn absorb_retransmission(
         &self,
         cx: &mut Scope<'_>,
         from: LegId,

@@ -274,7 +274,7 @@ impl Move {
     fn leave(&mut self, cx: &mut Scope<'_>, leg: &LegRecord) -> bool {
         let addresses = &cx.env.addresses;
         let Some(path) = leg.path().filter(|_| addresses.home.is_some()) else { return false };
-        if !self.has_turn(cx, leg.id) {
+        if !self.take_turn(cx, leg.id) {
             return false;
         }
         let is_working =
@@ -292,7 +292,7 @@ impl Move {
         let Some(path) = leg.path().filter(|_| addresses.home.is_some()) else { return false };
         // At an address that still works, a transaction is left to complete.
         let is_busy = leg.offer().is_some() || bridge.is_unacked(cx.record) || is_relaying(cx);
-        if is_busy || !self.has_turn(cx, leg.id) {
+        if is_busy || !self.take_turn(cx, leg.id) {
             return false;
         }
         let reached = self.reached.take().or_else(|| (!self.is_over).then_some(path.flow));
@@ -317,7 +317,7 @@ impl Move {
             && may_be_behind_nat(cx, leg.id);
         if let Some(home) = cx.view(leg.id).moved(path.flow).filter(|_| is_due) {
             let since = *self.due_since.get_or_insert(cx.now);
-            if self.has_come(cx, after_t1s(cx, since, PROBE_T1S)) {
+            if self.check_due(cx, after_t1s(cx, since, PROBE_T1S)) {
                 propose(cx, leg.id, LegPath { contact: home.local, ..path }, Relocation::Pending);
                 return true;
             }
@@ -329,12 +329,12 @@ impl Move {
     fn probe(&mut self, cx: &mut Scope<'_>, leg: LegId) -> bool {
         let now = cx.now;
         let timers = cx.env.options.timers;
-        if self.search_at.is_some_and(|at| !self.has_come(cx, at)) {
+        if self.search_at.is_some_and(|at| !self.check_due(cx, at)) {
             return false;
         }
         let next = now.plus_ms(timers.t2_ms().into());
         self.search_at = Some(next);
-        self.has_come(cx, next);
+        self.check_due(cx, next);
         self.probed.retain(|(_, since)| now.since(*since) < timers.transaction_timeout_ms());
         let is_new = |flow: &Flow| self.probed.iter().all(|(other, _)| other != flow);
         let Some(flow) = flows_to_probe(cx, leg).into_iter().find(is_new) else { return false };
@@ -351,7 +351,7 @@ impl Move {
         }
         let next = cx.now.plus_ms(cx.env.options.timers.t2_ms().into());
         let at = *self.search_at.get_or_insert(next);
-        if !self.has_come(cx, at) {
+        if !self.check_due(cx, at) {
             return false;
         }
         let has_responded = leg.offer().zip(cx.state(leg.id)).is_some_and(|(offer, state)| {
@@ -362,7 +362,7 @@ impl Move {
             self.wake_at = Some(next);
             return false;
         };
-        if !self.has_turn(cx, leg.id) {
+        if !self.take_turn(cx, leg.id) {
             // The peer is not given up before this flow has been tried.
             let tried_at = self.turn.map(|at| at.plus_ms(cx.env.options.timers.t2_ms().into()));
             self.give_up_at = self.give_up_at.and(self.give_up_at.max(tried_at));
@@ -389,7 +389,7 @@ impl Move {
         if leg.offer().is_some() {
             self.give_up_at.get_or_insert(give_up_at);
         }
-        if self.give_up_at.is_some_and(|at| self.has_come(cx, at)) {
+        if self.give_up_at.is_some_and(|at| self.check_due(cx, at)) {
             let back = way_back(cx, leg.id).filter(|_| self.is_rejected || is_planned(cx, leg.id));
             let has_responded = self.is_rejected || is_planned(cx, leg.id);
             let state = if has_responded { Relocation::Rejected } else { Relocation::Unreachable };
@@ -401,7 +401,7 @@ impl Move {
             || reinvite::has_late_offer(cx);
         if leg.offer().is_some()
             || lacks_answer
-            || self.retry_at.is_some_and(|at| !self.has_come(cx, at))
+            || self.retry_at.is_some_and(|at| !self.check_due(cx, at))
         {
             return false;
         }
@@ -415,7 +415,7 @@ impl Move {
             (false, false) => 0,
         };
         let due_since = *self.due_since.get_or_insert(cx.now);
-        if !self.has_come(cx, due_since.plus_ms(wait_ms.into())) {
+        if !self.check_due(cx, due_since.plus_ms(wait_ms.into())) {
             return false;
         }
         if reinvite::fail_pending(cx) {
@@ -428,15 +428,15 @@ impl Move {
         true
     }
 
-    /// Returns whether the leg's turn among those of its trunk has come.
-    fn has_turn(&mut self, cx: &Scope<'_>, leg: LegId) -> bool {
+    /// Reserves the leg's turn among those of its trunk, and returns whether it has come.
+    fn take_turn(&mut self, cx: &Scope<'_>, leg: LegId) -> bool {
         let reserve = || cx.env.reserve_relocation(cx.now, cx.view(leg).trunk());
         let turn = *self.turn.get_or_insert_with(reserve);
-        self.has_come(cx, turn)
+        self.check_due(cx, turn)
     }
 
     /// Returns whether a time has come. If not, the leg is woken then.
-    fn has_come(&mut self, cx: &Scope<'_>, at: Millis) -> bool {
+    fn check_due(&mut self, cx: &Scope<'_>, at: Millis) -> bool {
         if at > cx.now {
             self.wake_at = Some(self.wake_at.map_or(at, |other| other.min(at)));
         }

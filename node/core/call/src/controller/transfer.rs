@@ -280,9 +280,10 @@ pub(super) fn on_routed(
 ) {
     let record = cx.record;
     let leg = referred.leg;
-    if is_retransmission(cx, leg, &referred.request)
-        || relay.is_retransmission(cx, leg, &referred.request)
-    {
+    if is_accepted(record, leg, &referred.request.message) {
+        return send_accepted(cx, leg, &referred.request);
+    }
+    if relay.absorb_retransmission(cx, leg, &referred.request) {
         return;
     }
     if record.phase == Phase::Answered {
@@ -323,17 +324,22 @@ pub(super) fn on_routed(
     relay.reject(cx, leg, &request, rejection);
 }
 
-/// Sends the 202 if a request is the REFER that has been accepted. Returns whether it is.
-pub(super) fn is_retransmission(cx: &mut Scope<'_>, leg: LegId, request: &ReceivedRequest) -> bool {
+/// Returns whether a request is the REFER that has been accepted.
+pub(super) fn is_accepted(record: &CallRecord, leg: LegId, request: &Message) -> bool {
+    let is_it = |referral: &Referral| {
+        (referral.leg, referral.refer.cseq) == (leg, request.cseq().number)
+            && *request.method() == Method::Refer
+    };
+    record.referral().is_some_and(is_it) && record.dialog(leg).is_some()
+}
+
+/// Sends the 202 if a request is the REFER that has been accepted.
+pub(super) fn send_accepted(cx: &mut Scope<'_>, leg: LegId, request: &ReceivedRequest) {
     let record = cx.record;
-    let message = &request.message;
-    let is_it = |referral: &&Referral| {
-        (referral.leg, referral.refer.cseq) == (leg, message.cseq().number)
-            && *message.method() == Method::Refer
-    };
-    let Some((referral, dialog)) = record.referral().filter(is_it).zip(record.dialog(leg)) else {
-        return false;
-    };
+    if !is_accepted(record, leg, &request.message) {
+        return;
+    }
+    let Some((referral, dialog)) = record.referral().zip(record.dialog(leg)) else { return };
     let contact = cx.view(leg).contact(dialog);
     let mut accepted =
         request.stateless_response(202, "").header_display(HeaderName::Contact, contact);
@@ -341,7 +347,6 @@ pub(super) fn is_retransmission(cx: &mut Scope<'_>, leg: LegId, request: &Receiv
         accepted = accepted.header_named("Refer-Sub", "false");
     }
     cx.out.reply(request, 202, accepted.finish());
-    true
 }
 
 /// Sends the committed NOTIFY, if there is one (RFC 3515 section 2.4.5).

@@ -155,7 +155,7 @@ impl CallEngine {
 
     /// Returns whether a new request has been dealt with before its sender is identified: it waits
     /// at the read barrier, was rejected before, or is shed now.
-    pub(super) fn is_held_or_shed(&mut self, now: Millis, request: &ReceivedRequest) -> bool {
+    pub(super) fn hold_or_shed(&mut self, now: Millis, request: &ReceivedRequest) -> bool {
         if self.is_waiting(&request.message) {
             self.dropped(DropReason::Waiting);
             return true;
@@ -198,7 +198,7 @@ impl CallEngine {
             }
             return;
         }
-        if self.is_held_or_shed(now, &request) {
+        if self.hold_or_shed(now, &request) {
             return;
         }
         let Some(Identified { caller, .. }) =

@@ -165,7 +165,7 @@ impl CallEngine {
         if let Some(rejection) = self.standalone.check(&self.env.options, key, &request) {
             return self.out.reject(&request, rejection);
         }
-        if self.is_held_or_shed(now, &request) {
+        if self.hold_or_shed(now, &request) {
             return;
         }
         let Some(Identified { caller, .. }) =

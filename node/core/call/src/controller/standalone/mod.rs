@@ -256,9 +256,9 @@ impl Standalone {
         }
     }
 
-    /// Returns whether the tenant's quota forbids a request within the subscription. One that is certain
-    /// to end it is always allowed.
-    fn is_over_quota(&self, cx: &Ctx<'_>, request: &Message) -> bool {
+    /// Returns whether the tenant's quota forbids a request within the subscription. An exhausted rate
+    /// marks the tenant as limited. A request that is certain to end the subscription is always allowed.
+    fn throttle(&self, cx: &Ctx<'_>, request: &Message) -> bool {
         let is_last = self.record.watch().is_some() && request.expires() == Some(0);
         self.quota(cx).filter(|_| !is_last).is_some_and(|quota| {
             quota.wait(cx.now, WorkKind::Maintenance).is_some()
@@ -371,7 +371,7 @@ impl Standalone {
             Some(SubscriptionState::Active) if !self.is_subscribed_to(&request.message) => {
                 Some(RejectReason::BadEvent.with(ErrorResponse::BadEvent))
             }
-            Some(SubscriptionState::Active) if self.is_over_quota(cx, &request.message) => {
+            Some(SubscriptionState::Active) if self.throttle(cx, &request.message) => {
                 Some(RejectReason::OverQuota.with(ErrorResponse::Overlapping))
             }
             Some(SubscriptionState::Active) => {
