@@ -21,7 +21,7 @@ use serde::{Deserialize, Serialize};
 
 use super::join::may_reoffer;
 use super::own_response::{is_reliable, response};
-use super::scope::{CallEvent, Scope};
+use super::scope::{Scope, Then};
 use super::{bridge, script};
 use crate::media::{reason_phrase, successor};
 use crate::negotiate::Negotiations;
@@ -97,8 +97,10 @@ impl Answerer {
         if let Some(media) = record.media.as_deref() {
             check_caller(record, media)?;
         }
-        let change = if is_early { early_media(record, &invite) } else { answer(cx, &invite) };
-        cx.propose(change.ok_or_else(|| no_audio(500, "our response cannot be composed"))?, None);
+        let planned = if is_early { early_media(record, &invite) } else { answer(cx, &invite) };
+        let (change, then) =
+            planned.ok_or_else(|| no_audio(500, "our response cannot be composed"))?;
+        cx.propose(change, then);
         Ok(true)
     }
 
@@ -142,7 +144,7 @@ impl Answerer {
             check_caller(record, &media)?;
         }
         self.asked = Some(record.step.next());
-        cx.propose_with(CallChange::Media, Some(media), None);
+        cx.propose_with(CallChange::Media, Some(media), Then::StartPlanned);
         Ok(true)
     }
 }
@@ -209,22 +211,23 @@ fn check_early(cx: &Scope<'_>) -> Result<(), Cause> {
     (invite.has_sdp() || is_reliable(&invite)).ok_or_else(|| no_audio(NOT_ACCEPTABLE, why))
 }
 
-fn early_media(record: &CallRecord, invite: &Message) -> Option<CallChange> {
-    Some(CallChange::Early(Early {
+fn early_media(record: &CallRecord, invite: &Message) -> Option<(CallChange, Then)> {
+    let early = Early {
         attempt: Target::SWITCH,
         status: 183,
         response: response(record, invite, 183)?.bytes().clone(),
         rseq: is_reliable(invite).then_some(1),
         ringing: Bytes::new(),
-    }))
+    };
+    Some((CallChange::Early(early), Then::SendOwnEarly))
 }
 
-fn answer(cx: &Scope<'_>, invite: &Message) -> Option<CallChange> {
+fn answer(cx: &Scope<'_>, invite: &Message) -> Option<(CallChange, Then)> {
     let success = response(cx.record, invite, 200)?;
     let caller = cx.view(CALLER).inbound_dialog(invite, "", cx.env.hosts());
     let dialog = Dialog { remote: success.to().text().into_owned(), ..caller };
     let callee = Accepted { attempt: Target::SWITCH, response: success.bytes().clone(), dialog };
-    bridge::answer(cx, callee, &success)
+    Some((bridge::answer(cx, callee, &success)?, Then::SendOwnAnswer(success)))
 }
 
 /// Returns our own 183 and its RSeq, if a request is the PRACK for it.
@@ -247,7 +250,7 @@ pub(super) fn on_prack(cx: &mut Scope<'_>, request: ReceivedRequest) {
     if !sent.acked && !cx.is_finished() {
         let sdp = [Sdp::in_message(message.bytes()), Bytes::new()];
         let change = CallChange::Pracked(Box::new(Pracked { rseq, sdp }));
-        return cx.propose(change, Some(CallEvent::Request(CALLER, request)));
+        return cx.propose(change, Then::AcceptPrack(request));
     }
     // The relay's answer is added if the PRACK had an offer.
     let content = Message::parse(Builder::response_to(message, 200, "").finish()).ok();

@@ -10,7 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use holdline_leg::header_policy::TimerRewrite;
 use holdline_leg::reply::status_of;
-use holdline_leg::{InviteResponse, RequestKind, Served};
+use holdline_leg::{InviteResponse, Served};
 use holdline_model::{
     Accepted, CallChange, CallRecord, CalleeAnswer, Early, LegId, LegState, Millis, Phase,
     ReliableProvisional, Relocation, Step, Target, limits, mutant,
@@ -20,7 +20,7 @@ use serde::{Deserialize, Serialize};
 
 use super::dialer::is_superseded;
 use super::own_response;
-use super::scope::{CallEvent, Scope, caller_tag, is_bridging};
+use super::scope::{CallEvent, Scope, Then, caller_tag, is_bridging};
 use crate::{DropReason, session_timer};
 
 const CALLER: LegId = LegId::Inbound;
@@ -335,10 +335,7 @@ pub(super) fn on_early_media(cx: &mut Scope<'_>, attempt: u16, message: Message)
     }
     let early =
         Early { attempt, status: status_of(&message), response, rseq, ringing: Bytes::new() };
-    cx.propose(
-        CallChange::Early(early),
-        Some(CallEvent::Response(leg, RequestKind::Invite, message)),
-    );
+    cx.propose(CallChange::Early(early), Then::RelayEarly { attempt, response: message });
 }
 
 /// Relays a target's provisional response or 2xx to the caller.

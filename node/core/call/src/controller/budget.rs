@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use super::hangup;
 use super::liveness::Liveness;
-use super::scope::Scope;
+use super::scope::{Scope, Then};
 use crate::environment::Environment;
 
 /// How long a call that ran out of money during an outage waits for a response to its probes.
@@ -44,7 +44,7 @@ impl Budget {
             let is_due =
                 self.next_deadline(cx.record).is_some_and(|at| at <= now) || is_revoked(cx);
             if is_due {
-                cx.propose(CallChange::Reserve, None);
+                cx.propose(CallChange::Reserve, Then::Nothing);
             }
             return is_due;
         };

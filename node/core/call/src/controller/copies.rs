@@ -10,7 +10,7 @@
 use holdline_model::{CallChange, CancelCause, Millis};
 
 use super::dialer;
-use super::scope::{Scope, is_bridging};
+use super::scope::{Scope, Then, is_bridging};
 
 /// Handles [`crate::Input::InviteCopied`].
 pub(super) fn on_copy(cx: &mut Scope<'_>, copy: u64, arrived: Millis, is_served: bool) {
@@ -19,7 +19,7 @@ pub(super) fn on_copy(cx: &mut Scope<'_>, copy: u64, arrived: Millis, is_served:
         return;
     }
     if is_served && !cx.agenda.caller_wait.is_retry(arrived, cx.env.resumed_at) {
-        cx.propose(CallChange::Merged(copy), None);
+        cx.propose(CallChange::Merged(copy), Then::Nothing);
     } else {
         dialer::cancel(cx, CancelCause::Replaced, None);
     }

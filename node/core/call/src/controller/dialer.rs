@@ -20,8 +20,8 @@ use holdline_model::rejected::RejectedCall;
 use holdline_model::{
     Accepted, AnswerId, Attempt, BranchFailed, BranchFailure, CallChange, CallRecord, Cancel,
     CancelCause, Cause, Dial, Disposition, Early, EndReason, Fail, Fallback, HangupBy, LegId,
-    LegRecord, LegState, Millis, Phase, Script, Surplus, Target, TransferKind, Transport, limits,
-    mutant,
+    LegRecord, LegState, Millis, Name, Phase, Script, Surplus, Target, TransferKind, Transport,
+    limits, mutant,
 };
 use holdline_routing::{Routing, TrunkRole};
 use holdline_sdp::SdpError;
@@ -29,7 +29,9 @@ use holdline_sip::message::{Message, Method};
 use serde::{Deserialize, Serialize};
 
 use super::fallback;
-use super::scope::{CallEvent, Scope, Unreached, callee_dialog, is_bridging};
+use super::scope::{
+    CallEvent, DialReason, Scope, Then, Trigger, Unreached, callee_dialog, is_bridging,
+};
 use super::trunk_outcome::{self, TrunkReport};
 use super::waker::Waker;
 use crate::event::rejected_record;
@@ -196,11 +198,11 @@ impl Dialer {
         self.start_round(cx, None);
     }
 
-    /// Acts on the committed failure of one branch, and starts its retry if it has one.
-    pub(super) fn on_branch_failed(&mut self, cx: &mut Scope<'_>, change: &BranchFailed) {
+    /// Acts on the committed failure of one branch, and starts its retry at this trunk, if any.
+    pub(super) fn on_branch_failed(&mut self, cx: &mut Scope<'_>, retry: Option<Name>) {
         self.cancel_unwanted(cx, None);
-        if let Some(target) = &change.retry {
-            cx.out.event(Event::Attempted { call: cx.record.call, trunk: target.trunk.clone() });
+        if let Some(trunk) = retry {
+            cx.out.event(Event::Attempted { call: cx.record.call, trunk });
             self.start_target(cx, cx.record.round().end.saturating_sub(1), None);
         }
     }
@@ -260,19 +262,17 @@ impl Dialer {
         let unready = self.unsent(record).find(|attempt| is_open && !is_ready(cx, *attempt));
         let Some((attempt, media)) = unready.zip(record.media.as_deref()) else { return false };
         let next = record.round().end;
-        let change = if negotiate::lacks_invite(record, media, attempt) {
-            CallChange::Media
+        if negotiate::lacks_invite(record, media, attempt) {
+            cx.propose(CallChange::Media, Then::StartPlanned);
         } else if record.pending().any(|other| other != attempt) {
             let change = BranchFailed { attempt, best: None, retry: None, cancels: false };
-            CallChange::BranchFailed(Box::new(change))
+            end_branch(cx, change, None);
         } else if usize::from(next) < record.targets.len() {
-            CallChange::Attempt(Box::new(Attempt::new(next)))
+            try_next(cx, Attempt::new(next), None);
         } else {
             let cause = cause_of_skipping(cx, media, attempt);
             fail(cx, Fail::new(attempt, HangupBy::Switch, cause), None);
-            return true;
-        };
-        cx.propose(change, None);
+        }
         true
     }
 
@@ -403,8 +403,11 @@ impl Dialer {
                 && record.answer.is_none()
                 && cx.agenda.caller_wait.may_have_left;
             let change = CallChange::Surplus(Surplus { answer, is_abandoned });
-            let trigger = CallEvent::Response(leg, RequestKind::Invite, message.clone());
-            cx.propose_with(change, None, Some(trigger));
+            cx.propose_with(
+                change,
+                None,
+                Then::ReleaseSurplus { attempt, response: message.clone() },
+            );
             return None;
         }
         if !record.is_pending(attempt) {
@@ -454,9 +457,9 @@ impl Dialer {
             && !record.is_given_up()
             && let retry @ Some(_) = retry(cx, attempt, &message)
         {
-            let change = Box::new(BranchFailed { attempt, best: None, retry, cancels: false });
+            let change = BranchFailed { attempt, best: None, retry, cancels: false };
             let trigger = CallEvent::Response(leg, RequestKind::Invite, message);
-            return cx.propose(CallChange::BranchFailed(change), Some(trigger));
+            return end_branch(cx, change, Some(trigger));
         }
         let redirected = self.redirected.take_if(|(by, _)| *by == leg).map(|(_, to)| *to);
         let follow_up = match redirected {
@@ -488,9 +491,9 @@ impl Dialer {
             }
             Some(Redirected::Targets(targets)) if !targets.is_empty() => {
                 let change = Attempt { targets, ..Attempt::new(record.round().end) };
-                cx.propose(CallChange::Attempt(Box::new(change)), Some(trigger));
+                try_next(cx, change, Some(trigger));
             }
-            Some(Redirected::Forward(Ok(party))) => dial(cx, party, Some(trigger)),
+            Some(Redirected::Forward(Ok(party))) => dial(cx, party, DialReason::Forward(trigger)),
             Some(Redirected::Forward(Err(cause))) => not_forwarded(cx, cause, trigger),
             Some(Redirected::Targets(_)) | None => {
                 let status = match status {
@@ -541,8 +544,7 @@ impl Dialer {
                 return;
             };
             let change = Attempt { cancels: true, ..Attempt::new(index) };
-            return cx
-                .propose(CallChange::Attempt(Box::new(change)), Some(CallEvent::Silent(attempt)));
+            return try_next(cx, change, Some(CallEvent::Silent(attempt)));
         }
         // Report the timeout even if the caller has canceled, since that is how callers react to a
         // dead trunk.
@@ -784,7 +786,7 @@ pub(super) fn decline(cx: &mut Scope<'_>, accepted: Accepted, cause: Cause, answ
     let is_device = record.trunk_of(leg).is_some_and(|trunk| trunk.as_str() == Target::USERS);
     if is_device && record.pending().any(|other| other != attempt) {
         let change = BranchFailed { attempt, best: None, retry: None, cancels: false };
-        cx.propose(CallChange::BranchFailed(Box::new(change)), None);
+        end_branch(cx, change, None);
         return cx.push(answer);
     }
     // An offer in the 2xx gets no answer, so its dialog is ended as a surplus one: BYE first.
@@ -862,7 +864,7 @@ fn is_uncommitted(record: &CallRecord, Early { attempt, .. }: &Early) -> bool {
 }
 
 /// Proposes dialing a party, under the next party number and within the limit of targets.
-pub(super) fn dial(cx: &mut Scope<'_>, mut party: Dial, trigger: Option<CallEvent>) {
+pub(super) fn dial(cx: &mut Scope<'_>, mut party: Dial, reason: DialReason) {
     let record = cx.record;
     let number = record.next_party();
     party.targets.truncate(record.spare_targets());
@@ -878,11 +880,13 @@ pub(super) fn dial(cx: &mut Scope<'_>, mut party: Dial, trigger: Option<CallEven
     }
     party.recordings =
         crate::recording::of_party(&env.routing, &*cx.users.directory, record, &party);
+    let then = Then::Dial(reason);
     if !party.targets.is_empty() {
-        return cx.propose(CallChange::Dial(Box::new(party)), trigger);
+        return cx.propose(CallChange::Dial(Box::new(party)), then);
     }
     let cause = too_many_targets();
     if record.is_dialing() {
+        let trigger = then.trigger().map(Trigger::to_event);
         fail(cx, Fail::new(record.attempt, HangupBy::Switch, cause), trigger);
     } else {
         cx.out.event(Event::NotReplaced { call: record.call, cause });
@@ -893,10 +897,21 @@ pub(super) fn too_many_targets() -> Cause {
     EndReason::TooManyTargets.cause(503)
 }
 
+/// Proposes the next round of targets.
+fn try_next(cx: &mut Scope<'_>, change: Attempt, trigger: Option<CallEvent>) {
+    cx.propose(CallChange::Attempt(Box::new(change)), Then::StartRound { trigger });
+}
+
+/// Proposes the end of one target of a round.
+pub(super) fn end_branch(cx: &mut Scope<'_>, change: BranchFailed, trigger: Option<CallEvent>) {
+    let retry = change.retry.as_ref().map(|target| target.trunk.clone());
+    cx.propose(CallChange::BranchFailed(Box::new(change)), Then::EndBranch { trigger, retry });
+}
+
 /// Proposes that dialing is canceled, unless that would change nothing.
 pub(super) fn cancel(cx: &mut Scope<'_>, cause: CancelCause, trigger: Option<CallEvent>) {
     if cx.record.may_cancel(cause) {
-        cx.propose(CallChange::Cancel(Cancel { cause }), trigger);
+        cx.propose(CallChange::Cancel(Cancel { cause }), Then::CancelTargets { trigger });
     }
 }
 
@@ -916,8 +931,11 @@ pub(super) fn fail(cx: &mut Scope<'_>, mut fail: Fail, trigger: Option<CallEvent
     if fail.by == HangupBy::Admin && ends_call && cx.record.is_placed() {
         fail.disposition = Disposition::Canceled;
     }
-    let change = if ends_call { CallChange::Fail } else { CallChange::DialFailed };
-    cx.propose(change(Box::new(fail)), trigger);
+    if ends_call {
+        cx.propose(CallChange::Fail(Box::new(fail)), Then::FailCall { trigger });
+    } else {
+        cx.propose(CallChange::DialFailed(Box::new(fail)), Then::EndDialing { trigger });
+    }
 }
 
 /// Acknowledges the recorded 2xx of an outbound leg.
@@ -955,7 +973,7 @@ pub(super) fn on_forward_routed(
     let Unreached { step, fallback, trigger, .. } = unreached;
     match party {
         _ if cx.record.step != step => cx.push(trigger),
-        Ok(party) => dial(cx, party, Some(trigger)),
+        Ok(party) => dial(cx, party, DialReason::Forward(trigger)),
         Err(cause) => skip_forward(cx, fallback, cause, trigger),
     }
 }
@@ -1059,14 +1077,14 @@ fn branch_failed(cx: &mut Scope<'_>, failure: BranchFailure, trigger: CallEvent)
         // As in serial failover, only a device's failure can be the outcome.
         let best = (spare.user.is_some() && earlier.is_none() && status < 600).then_some(failure);
         let change = BranchFailed { attempt, best, retry: Some(spare), cancels: false };
-        return cx.propose(CallChange::BranchFailed(Box::new(change)), trigger);
+        return end_branch(cx, change, trigger);
     }
     if record.pending().any(|other| other != attempt) {
         // A 6xx speaks for all devices of one party, but not for the other parties of a `Dial`.
         let is_partial = status >= 600 && record.has_rival_party(attempt);
         let best = (earlier.is_none() && record.cancel.is_none() && !is_partial).then_some(failure);
         let change = BranchFailed { attempt, best, retry: None, cancels: false };
-        return cx.propose(CallChange::BranchFailed(Box::new(change)), trigger);
+        return end_branch(cx, change, trigger);
     }
     if let Some(cause) = record.cancel {
         return fail(cx, canceled(cause, record.attempt), trigger);
@@ -1088,7 +1106,7 @@ fn branch_failed(cx: &mut Scope<'_>, failure: BranchFailure, trigger: CallEvent)
     };
     if let Some(index) = next_round(cx, received, is_to_user, &reached).filter(is_open) {
         let change = Attempt { best: is_to_user.then(|| Box::new(best)), ..Attempt::new(index) };
-        return cx.propose(CallChange::Attempt(Box::new(change)), trigger);
+        return try_next(cx, change, trigger);
     }
     if is_out_of_service
         && trigger.as_ref().is_some_and(|failed| fallback::start(cx, failed, false))
@@ -1185,7 +1203,7 @@ fn lookup_failed(
     let mut later = (0_u16..).zip(&cx.record.targets).skip(usize::from(attempt) + 1);
     match later.find(|(_, target)| !(has_responded && target.is_lookup)) {
         Some((index, _)) => {
-            cx.propose(CallChange::Attempt(Box::new(Attempt::new(index))), trigger);
+            try_next(cx, Attempt::new(index), trigger);
         }
         None => {
             let cause = EndReason::LookupFailed.cause(UNAVAILABLE);

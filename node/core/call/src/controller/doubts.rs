@@ -16,7 +16,7 @@ use holdline_model::{CallChange, Controller, Flow, LegId, LocalRequest, Millis, 
 use holdline_sip::message::{HeaderName, Message, Method};
 use serde::{Deserialize, Serialize};
 
-use super::scope::{CallEvent, Scope, closing};
+use super::scope::{CallEvent, Scope, Then, closing};
 use super::{liveness, reinvite, relocation, rescue};
 use crate::listing::peer_of;
 use crate::peers::PeerHealth;
@@ -163,6 +163,7 @@ impl Doubts {
 
     /// Sends a question whose CSeq number is now committed, unless its doubt has ended meanwhile.
     pub(super) fn send(&self, cx: &mut Scope<'_>, LocalRequest { to, cseq, .. }: LocalRequest) {
+        cx.leg(to).leg.cseq_committed();
         let Some(dialog) = cx.record.dialog(to).filter(|_| self.is_doubted(to)) else { return };
         let request = Request::new(RequestKind::Own(cseq), Method::Options, Content::Empty);
         let fields = vec![(HeaderName::Accept, "application/sdp".into())];
@@ -319,7 +320,7 @@ impl Party {
         let request = cx.next_request(leg);
         self.question = Some(request.cseq);
         doubt.sent_at = Some(now);
-        cx.propose(CallChange::LocalRequest(request), None);
+        cx.propose(CallChange::LocalRequest(request), Then::SendQuestion(request));
         true
     }
 

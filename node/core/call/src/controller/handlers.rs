@@ -4,9 +4,9 @@ use holdline_leg::header_policy::is_withheld;
 use holdline_leg::reply::{self, ErrorResponse, status_of};
 use holdline_leg::{LegEvent, RequestKind, Served};
 use holdline_model::{
-    CallChange, CallRecord, CancelCause, Cause, CdrId, Dial, Disposition, EndReason, Flow,
-    HangupBy, LegId, LegRecord, LegState, Millis, OfferAnswered, Phase, Relocated, Relocation,
-    ScriptChange, Side, Step, Target, TransferKind, mutant,
+    CallChange, CallRecord, CancelCause, Cause, CdrId, Disposition, EndReason, Flow, HangupBy,
+    LegId, LegRecord, LegState, LocalRequest, Millis, Phase, Relocation, Side, Step, Target,
+    TransferKind, mutant,
 };
 use holdline_sip::message::{Message, Method, ParseError, ReceivedRequest};
 use serde::{Deserialize, Serialize};
@@ -31,8 +31,8 @@ use super::relay::{self, Relay};
 use super::relocation;
 use super::relocator::{self, Relocator};
 use super::rescue;
-use super::scope::closing;
 use super::scope::{CallEvent, CallLeg, NO_DIALOG, OVERLAPPING, Proposal, Scope, is_bridging};
+use super::scope::{DialReason, RecorderStep, Then, Trigger, closing};
 use super::script::{self, Interpreter};
 use super::script_audio;
 use super::siprec;
@@ -630,7 +630,7 @@ impl Handlers {
             }
             CallEvent::OfferLost(leg, cseq, status) => join::on_lost(cx, leg, cseq, status),
             CallEvent::Seen(leg, flow) => self.relocator.on_seen(cx, leg, flow),
-            CallEvent::Probe(_) => {}
+
             CallEvent::HangUp => match cx.record.phase {
                 Phase::Inviting => dialer::cancel(cx, CancelCause::Admin, Some(event)),
                 Phase::Answered | Phase::Confirmed => {
@@ -670,14 +670,16 @@ impl Handlers {
         error: ErrorResponse,
         cause: Cause,
     ) {
-        let change = rejected.command.change;
+        let Proposal { command, then, .. } = rejected;
+        let change = command.change;
+        let trigger = then.trigger().map(Trigger::to_event);
         let is_transfer = matches!(&change, CallChange::Dial(party) if party.transfer.is_some());
         let is_scripted = matches!(&change, CallChange::Dial(party) if party.is_scripted());
         let order = orders::transfer_order(&change);
         let forward = if let CallChange::Dial(party) = &change { party.fallback() } else { None };
         let cancels = matches!(&change, CallChange::Attempt(attempt) if attempt.cancels);
         let next = dialer::skip_full_target(cx, change);
-        if let Some(trigger) = rejected.trigger.as_ref().filter(|_| next.is_none()) {
+        if let Some(trigger) = trigger.as_ref().filter(|_| next.is_none()) {
             if let Some(forward) = forward {
                 return dialer::skip_forward(cx, forward, cause, trigger.clone());
             }
@@ -685,8 +687,12 @@ impl Handlers {
                 return;
             }
         }
-        match (next, rejected.trigger) {
-            (Some(change), trigger) => cx.propose(change, trigger),
+        match (next, trigger) {
+            // Its retry has changed, and with that what follows the commit.
+            (Some(CallChange::BranchFailed(failed)), trigger) => {
+                dialer::end_branch(cx, *failed, trigger)
+            }
+            (Some(change), _) => cx.propose(change, then),
             (None, _) if is_scripted => script::skip(cx, &cause),
             (None, _) if order.is_some() => self.orders.on_limited(cx, order, error, cause),
             (None, Some(CallEvent::Request(leg, refer))) if is_transfer => {
@@ -699,39 +705,43 @@ impl Handlers {
     }
 
     /// Acts on the committed dialing of a further party.
-    fn on_dial(&mut self, cx: &mut Scope<'_>, party: &Dial, trigger: Option<CallEvent>) {
-        if let Some(CallEvent::Request(leg, refer)) = &trigger {
-            transfer::send_accepted(cx, *leg, refer);
-            transfer::report(cx, TransferKind::Transfer, TransferOutcome::Started);
-        } else if party.is_rescue() {
-            transfer::report(cx, TransferKind::Rescue, TransferOutcome::Started);
-        } else if party.forwarder().is_some() {
-            self.dialer.settle(cx, trigger.as_ref());
-            self.leave_early_dialog(cx);
-            transfer::report(cx, TransferKind::Forward, TransferOutcome::Started);
+    fn on_dial(&mut self, cx: &mut Scope<'_>, reason: DialReason) {
+        match reason {
+            DialReason::Forward(trigger) => {
+                self.dialer.settle(cx, Some(&trigger));
+                self.leave_early_dialog(cx);
+                transfer::report(cx, TransferKind::Forward, TransferOutcome::Started);
+            }
+            DialReason::Refer { leg, request } => {
+                transfer::send_accepted(cx, leg, &request);
+                transfer::report(cx, TransferKind::Transfer, TransferOutcome::Started);
+            }
+            DialReason::Order(id) => {
+                transfer::report(cx, TransferKind::Transfer, TransferOutcome::Started);
+                self.orders.acknowledge(cx, id);
+            }
+            DialReason::Rescue => {
+                transfer::report(cx, TransferKind::Rescue, TransferOutcome::Started);
+            }
+            DialReason::Script => {}
         }
         self.dialer.on_dial(cx);
     }
 
-    /// Acts on a committed step of the script.
-    fn on_script(&mut self, cx: &mut Scope<'_>, change: &ScriptChange, commit: &Commit) {
-        script::report(cx, change);
-        match change {
-            // The parties before it may have been waiting to ring together with it.
-            ScriptChange::Skipped(_) => self.dialer.on_attempt(cx),
-            ScriptChange::Dropped { .. } => {
-                let side = cx.record.scripted_side();
-                side.and_then(|side| cx.record.end_leg(side))
-                    .into_iter()
-                    .for_each(|leg| vacate(cx, leg));
-                self.release_legs(cx, commit);
-            }
-            ScriptChange::Heard { .. }
-            | ScriptChange::Pressed { .. }
-            | ScriptChange::AudioFailed(_)
-            | ScriptChange::Fetched(_)
-            | ScriptChange::Resumed => {}
+    /// Acts on the committed departure of the script's party.
+    fn on_dropped(
+        &mut self,
+        cx: &mut Scope<'_>,
+        bye: Option<(LegId, ReceivedRequest)>,
+        commit: &Commit,
+    ) {
+        if let Some((_, bye)) = bye {
+            cx.reply_ok(&bye);
         }
+        if let Some(leg) = cx.record.scripted_side().and_then(|side| cx.record.end_leg(side)) {
+            vacate(cx, leg);
+        }
+        self.release_legs(cx, commit);
     }
 
     fn work_on_request(&mut self, cx: &mut Scope<'_>, leg: LegId, request: ReceivedRequest) {
@@ -739,7 +749,8 @@ impl Handlers {
         let record = cx.record;
         if let Some(change) = script_audio::info_digit(record, leg, message) {
             return match cx.may_change(leg) {
-                true => cx.propose(change, Some(CallEvent::Request(leg, request))),
+                // The digit is also meant for the other party, if there is one.
+                true => cx.propose(change, Then::Forward { leg, request }),
                 false => self.relay.reject(cx, leg, &request, super::scope::TOO_MANY),
             };
         }
@@ -756,30 +767,36 @@ impl Handlers {
             return;
         }
         let is_of_invite = leg == LegId::Inbound && message.cseq().number == record.admission.cseq;
-        let change = match (message.method(), is_of_invite) {
+        match (message.method(), is_of_invite) {
             (Method::Bye, _) => {
-                let bye = script::on_bye(cx, &self.bridge, leg, request);
-                return bye.into_iter().for_each(|bye| hangup::on_request(cx, leg, bye));
+                if let Some(bye) = script::on_bye(cx, &self.bridge, leg, request) {
+                    hangup::on_request(cx, leg, bye);
+                }
             }
-            (Method::Cancel, _) => return hangup::on_request(cx, leg, request),
+            (Method::Cancel, _) => hangup::on_request(cx, leg, request),
             (Method::Prack, _) if answer::acked_by(record, leg, message).is_some() => {
-                return answer::on_prack(cx, request);
+                answer::on_prack(cx, request);
             }
-            (Method::Prack, _) => return relay::on_prack(cx, leg, request),
-            (Method::Ack, true) => self.bridge.ack_to_commit(cx, message),
-            (Method::Ack, false) => reinvite::ack_to_commit(cx, leg, message),
+            (Method::Prack, _) => relay::on_prack(cx, leg, request),
+            (Method::Ack, true) => {
+                if let Some(change) = self.bridge.ack_to_commit(cx, message) {
+                    cx.propose(change, Then::Confirm { ack: Some(request) });
+                }
+            }
+            (Method::Ack, false) => {
+                if let Some(change) = reinvite::ack_to_commit(cx, leg, message) {
+                    cx.propose(change, Then::RelayAck { leg, ack: request });
+                }
+            }
             _ => {
-                let early =
-                    self.bridge.early_to_commit(record, leg, message).map(CallChange::Early);
-                let Some(change) = early.or_else(|| relay::cseq_to_commit(record, leg, message))
-                else {
-                    return self.forward_queued(cx, leg, request);
-                };
-                Some(change)
+                if let Some(early) = self.bridge.early_to_commit(record, leg, message) {
+                    cx.propose(CallChange::Early(early), Then::Forward { leg, request });
+                } else if let Some(change) = relay::cseq_to_commit(record, leg, message) {
+                    cx.propose(change, Then::ForwardQueued { leg, request });
+                } else {
+                    self.forward_queued(cx, leg, request);
+                }
             }
-        };
-        if let Some(change) = change {
-            cx.propose(change, Some(CallEvent::Request(leg, request)));
         }
     }
 
@@ -806,11 +823,15 @@ impl Handlers {
                 };
                 let Some(change) = change else { return cx.out.dropped(DropReason::StrayResponse) };
                 let media = cx.media_after(&change);
-                let trigger = CallEvent::Response(leg, RequestKind::Invite, message);
-                match dialer::unusable(cx.record, media.as_ref(), &accepted) {
-                    Some(cause) => dialer::decline(cx, accepted, cause, trigger),
-                    None => cx.propose_with(change, media, Some(trigger)),
+                if let Some(cause) = dialer::unusable(cx.record, media.as_ref(), &accepted) {
+                    let answer = CallEvent::Response(leg, RequestKind::Invite, message);
+                    return dialer::decline(cx, accepted, cause, answer);
                 }
+                let then = match is_bridging(cx.record) {
+                    true => Then::RelayAnswer { attempt, response: message },
+                    false => Then::AckAnswer { attempt, response: message },
+                };
+                cx.propose_with(change, media, then);
             }
         }
     }
@@ -832,70 +853,12 @@ impl Handlers {
         &mut self,
         cx: &mut Scope<'_>,
         change: &CallChange,
-        trigger: Option<CallEvent>,
+        then: Then,
         commit: &Commit,
     ) {
         let record = cx.record;
-        self.orders.on_committed(cx, change);
-        match (change, trigger) {
-            (CallChange::Admit(_), _) => self.on_admitted(cx),
-            (CallChange::Siprec(_), trigger) => siprec::committed(cx, trigger),
-            (CallChange::Dial(party), trigger) => self.on_dial(cx, party, trigger),
-            (CallChange::Attempt(_) | CallChange::Redial(_), trigger) => {
-                self.dialer.settle(cx, trigger.as_ref());
-                self.leave_early_dialog(cx);
-                self.dialer.on_attempt(cx);
-            }
-            (CallChange::Woken(woken), _) => self.dialer.start_target(cx, woken.attempt, None),
-            (CallChange::BranchFailed(failed), trigger) => {
-                self.dialer.settle(cx, trigger.as_ref());
-                self.dialer.on_branch_failed(cx, failed);
-            }
-            (CallChange::Cancel(_), trigger) => {
-                self.hangup.confirm(cx, trigger);
-                self.dialer.on_canceled(cx, self.hangup.request());
-            }
-            (CallChange::Early(_), Some(CallEvent::Request(leg, request))) => {
-                self.forward(cx, leg, request)
-            }
-            (CallChange::Media, Some(CallEvent::Request(leg, request))) => {
-                self.on_media(cx, leg, request)
-            }
-            (CallChange::Media, None) => self.dialer.start_planned(cx),
-            (
-                CallChange::LocalRequest(request) | CallChange::DigitSent(Some(request)),
-                Some(CallEvent::Digit(digit)),
-            ) => media::send_digit(cx, request, digit),
-            (CallChange::LocalRequest(request), Some(CallEvent::Probe(flow))) => {
-                relocator::send_probe(cx, request, flow);
-            }
-            (CallChange::Early(early), Some(CallEvent::Response(.., message))) => {
-                bridge::relay_to_caller(cx, early.attempt, &message);
-            }
-            (CallChange::Early(early), None) if early.attempt == Target::SWITCH => {
-                self.bridge.relay_early_again(cx);
-            }
-            (CallChange::Pracked(_), Some(CallEvent::Request(_, prack))) => {
-                answer::on_prack(cx, prack);
-            }
-            (CallChange::Answer(answer), trigger) => {
-                let success = match trigger {
-                    Some(CallEvent::Response(.., message)) => Some(message),
-                    Some(_) | None => Message::parse(answer.callee.response.clone()).ok(),
-                };
-                success.iter().for_each(|success| self.bridge.on_answer(cx, success));
-                self.on_accepted(cx, answer.callee.attempt);
-            }
-            (CallChange::Accepted(accepted), _) => self.on_accepted(cx, accepted.attempt),
-            (CallChange::Surplus(surplus), Some(CallEvent::Response(.., message))) => {
-                _ = self.dialer.on_success(cx, surplus.answer.attempt, &message);
-            }
-            (CallChange::AckSeen(_), _) => on_confirmed(cx, commit),
-            (CallChange::Fail(_) | CallChange::DialFailed(_) | CallChange::End(_), trigger) => {
-                self.on_ending(cx, change, trigger, commit);
-            }
-            (change, trigger) => self.committed_in_dialog(cx, change, trigger, commit),
-        }
+        report(cx, change, commit.cdr);
+        self.follow(cx, then, commit);
         if record.answer.is_some() && !commit.was_answered {
             let setup_ms = commit.at.since(record.admission.at);
             cx.out.event(Event::Answered { call: record.call, setup_ms });
@@ -910,6 +873,120 @@ impl Handlers {
         self.liveness.start(cx, false);
     }
 
+    /// Runs the continuation that the proposer has named.
+    fn follow(&mut self, cx: &mut Scope<'_>, then: Then, commit: &Commit) {
+        match then {
+            Then::Nothing => {}
+
+            Then::StartCall => self.on_admitted(cx),
+            Then::Dial(reason) => self.on_dial(cx, reason),
+            Then::StartRound { trigger } => self.on_round(cx, trigger.as_ref()),
+            Then::StartPlanned => self.dialer.start_planned(cx),
+            Then::StartTarget(attempt) => self.dialer.start_target(cx, attempt, None),
+            Then::EndBranch { trigger, retry } => {
+                self.dialer.settle(cx, trigger.as_ref());
+                self.dialer.on_branch_failed(cx, retry);
+            }
+            Then::CancelTargets { trigger } => {
+                self.hangup.confirm(cx, trigger);
+                self.dialer.on_canceled(cx, self.hangup.request());
+            }
+            Then::RelayEarly { attempt, response } => {
+                bridge::relay_to_caller(cx, attempt, &response)
+            }
+            Then::RelayAnswer { attempt, response } => self.on_answer(cx, attempt, &response),
+            Then::AckAnswer { attempt, response: _ } => self.on_accepted(cx, attempt),
+            Then::ReleaseSurplus { attempt, response } => {
+                _ = self.dialer.on_success(cx, attempt, &response)
+            }
+            Then::Confirm { ack: _ } => on_confirmed(cx, commit),
+
+            Then::SendOwnEarly => self.bridge.relay_early_again(cx),
+            Then::AcceptPrack(prack) => answer::on_prack(cx, prack),
+            Then::SendOwnAnswer(response) => self.on_answer(cx, Target::SWITCH, &response),
+            Then::AcceptReinvite { leg, request, content } => {
+                self.reinvites.respond(cx, leg, request, &content)
+            }
+            Then::AcceptUpdate { leg, request } => vacancy::confirm_update(cx, leg, &request),
+            Then::AcceptInfo { leg: _, request } => cx.reply_ok(&request),
+
+            Then::Forward { leg, request } => self.forward(cx, leg, request),
+            Then::ForwardQueued { leg, request } => self.forward_queued(cx, leg, request),
+            Then::ForwardSdp { leg, request } => self.on_media(cx, leg, request),
+            Then::RelayResponse { to, sent_cseq, response } => {
+                relay::relay_response(cx, to, sent_cseq, &response)
+            }
+            Then::Renumber { to, sent_cseq, response } => {
+                relay::on_renumbered(cx, to, sent_cseq, &response)
+            }
+            Then::SendTrying(leg) => reinvite::send_provisional(cx, leg, None),
+            Then::RelayProvisional { exchange, response } => {
+                reinvite::send_provisional(cx, exchange.from, Some(&response))
+            }
+            Then::RelayFinal { exchange, response } => {
+                reinvite::on_committed(cx, exchange, &response)
+            }
+            Then::RelayAck { leg, ack: _ } => self.reinvites.on_acked(cx, leg, true),
+            Then::ForgetAck(leg) => self.reinvites.on_acked(cx, leg, false),
+
+            Then::SendOffer(leg) => self.on_offer(cx, leg),
+            Then::RetryOffer { leg, kind, response } => {
+                join::finish_offer(cx, leg, kind, &response);
+                self.on_offer(cx, leg);
+            }
+            Then::FinishOffer { leg, kind, response } => {
+                join::finish_offer(cx, leg, kind, &response);
+                self.on_offer_answered(cx, leg, status_of(&response), commit);
+            }
+            Then::FailOffer { leg, status } => self.on_offer_answered(cx, leg, status, commit),
+            Then::AckLateOffer { leg, kind, response } => {
+                join::finish_offer(cx, leg, kind, &response)
+            }
+            Then::SendDigit { request, digit } => media::send_digit(cx, &request, digit),
+            Then::SendProbe(request) => self.send_probe(cx, request),
+            Then::SendQuestion(request) => self.doubts.send(cx, request),
+            Then::ProbeFlow { request, flow } => relocator::send_probe(cx, &request, flow),
+            Then::ContinueMove { leg, state } => self.on_relocated(cx, leg, state),
+
+            Then::SendNotify(leg) => {
+                cx.leg(leg).leg.cseq_committed();
+                transfer::send_notify(cx, None);
+            }
+            Then::ReleaseTransferor => {
+                if let Some(transferor) = commit.notified {
+                    self.hangup.release(cx, transferor, None);
+                }
+            }
+            Then::StartLink => cx.agenda.attempts = cx.record.attempts.to_vec(),
+            Then::Vacate { leg, bye } => {
+                cx.reply_ok(&bye);
+                vacate(cx, leg);
+            }
+
+            Then::AcknowledgeOrder(id) => self.orders.acknowledge(cx, id),
+            Then::DialGathered => self.dialer.on_attempt(cx),
+            Then::DropParty { bye } => self.on_dropped(cx, bye, commit),
+            Then::Recorder(step) => siprec::committed(cx, step),
+
+            Then::EndDialing { trigger } => self.on_dial_failed(cx, trigger, commit),
+            Then::FailCall { trigger } => self.on_failed(cx, trigger, commit),
+            Then::EndCall { trigger } => self.on_ended(cx, trigger, commit),
+        }
+    }
+
+    /// Acts on the committed move to the next round of targets.
+    fn on_round(&mut self, cx: &mut Scope<'_>, trigger: Option<&CallEvent>) {
+        self.dialer.settle(cx, trigger);
+        self.leave_early_dialog(cx);
+        self.dialer.on_attempt(cx);
+    }
+
+    /// Acts on the committed 2xx with which the caller is answered.
+    fn on_answer(&mut self, cx: &mut Scope<'_>, attempt: u16, response: &Message) {
+        self.bridge.on_answer(cx, response);
+        self.on_accepted(cx, attempt);
+    }
+
     /// Acts on the committed 2xx of a target.
     fn on_accepted(&mut self, cx: &mut Scope<'_>, attempt: u16) {
         let leg = LegId::Outbound(attempt);
@@ -919,12 +996,10 @@ impl Handlers {
         self.dialer.stop(cx);
     }
 
-    /// Continues with a request whose digit, ports or SDP are now committed.
+    /// Continues with a request whose ports or SDP are now committed.
     fn on_media(&mut self, cx: &mut Scope<'_>, leg: LegId, request: ReceivedRequest) {
         let message = &request.message;
-        if *message.method() == Method::Info {
-            cx.reply_ok(&request);
-        } else if *message.method() == Method::Prack {
+        if *message.method() == Method::Prack {
             relay::on_prack(cx, leg, request);
         } else if media::lacks_ports(cx, leg, message) {
             self.relay.reject(cx, leg, &request, media::NO_PORTS);
@@ -935,101 +1010,18 @@ impl Handlers {
         }
     }
 
-    fn committed_in_dialog(
-        &mut self,
-        cx: &mut Scope<'_>,
-        change: &CallChange,
-        trigger: Option<CallEvent>,
-        commit: &Commit,
-    ) {
-        let (request, response) = match trigger {
-            Some(CallEvent::Request(leg, request)) => (Some((leg, request)), None),
-            Some(CallEvent::Response(leg, kind, message)) => (None, Some((leg, kind, message))),
-            Some(_) | None => (None, None),
-        };
-        match (change, request, response) {
-            (CallChange::CseqAdvanced(_), Some((leg, request)), _) => {
-                self.forward_queued(cx, leg, request)
-            }
-            (CallChange::Reinviting(reinviting), _, response) => {
-                reinvite::send_provisional(
-                    cx,
-                    reinviting.exchange.from,
-                    response.as_ref().map(|response| &response.2),
-                );
-            }
-            (CallChange::Reinvited(reinvited), _, Some((.., message))) => {
-                reinvite::on_committed(cx, reinvited.reinvite.exchange, &message)
-            }
-            (CallChange::Reinvited(reinvited), Some((leg, request)), _) => {
-                self.reinvites.respond(cx, leg, request, &reinvited.response)
-            }
-            (CallChange::Updated(_), Some((leg, request)), _) => {
-                vacancy::confirm_update(cx, leg, &request)
-            }
-            (CallChange::ReinviteAcked { from, .. }, request, _) => {
-                self.reinvites.on_acked(cx, *from, request.is_some())
-            }
-            (CallChange::Updated(_) | CallChange::Pracked(_), _, Some((leg, kind, message))) => {
-                relay::relay_response(cx, leg, kind.cseq().unwrap_or_default(), &message);
-            }
-            (CallChange::LocalRequest(request), _, response) => {
-                cx.leg(request.to).leg.cseq_committed();
-                match response {
-                    None if self.doubts.is_question(request.to, RequestKind::Own(request.cseq)) => {
-                        self.doubts.send(cx, *request);
-                    }
-                    None => self.liveness.send_probe(cx, *request),
-                    Some((leg, kind, message)) => relay::on_renumbered(cx, leg, kind, &message),
-                }
-            }
-            (CallChange::Offer(offer), _, challenge) => {
-                if let Some((leg, kind, message)) = challenge {
-                    join::finish_offer(cx, leg, kind, &message);
-                }
-                self.on_offer(cx, offer.request.to);
-            }
-            (CallChange::OfferAnswered(answered), _, response) => {
-                if let Some((leg, kind, message)) = response {
-                    join::finish_offer(cx, leg, kind, &message);
-                }
-                self.on_offer_answered(cx, answered, commit);
-            }
-            (CallChange::Media, _, Some((leg, kind, message))) => {
-                join::finish_offer(cx, leg, kind, &message);
-            }
-            (CallChange::Relocated(relocated), ..) => self.on_relocated(cx, relocated),
-            (CallChange::Link(_), ..) => cx.agenda.attempts = cx.record.attempts.to_vec(),
-            (CallChange::Notify(notify), ..) => {
-                cx.leg(notify.request.to).leg.cseq_committed();
-                transfer::send_notify(cx, None);
-            }
-            (CallChange::Notified(_), ..) => {
-                commit.notified.into_iter().for_each(|leg| self.hangup.release(cx, leg, None))
-            }
-            (CallChange::Left(_), Some((leg, bye)), _) => {
-                cx.reply_ok(&bye);
-                vacate(cx, leg);
-            }
-            // The digit is also meant for the other party, if there is one.
-            (CallChange::Script(change), Some((leg, info)), _)
-                if matches!(**change, ScriptChange::Pressed { .. }) =>
-            {
-                self.forward(cx, leg, info)
-            }
-            (CallChange::Script(change), bye, _) => {
-                bye.into_iter().for_each(|(_, bye)| cx.reply_ok(&bye));
-                self.on_script(cx, change, commit);
-            }
-            _ => {}
+    /// Sends a probe whose CSeq number is now committed.
+    fn send_probe(&mut self, cx: &mut Scope<'_>, request: LocalRequest) {
+        // A question whose proposal was rejected still claims this number, and would get the response.
+        if self.doubts.is_question(request.to, RequestKind::Own(request.cseq)) {
+            return self.doubts.send(cx, request);
         }
+        self.liveness.send_probe(cx, request);
     }
 
     /// Acts on the committed outcome of our own re-INVITE.
-    fn on_offer_answered(&mut self, cx: &mut Scope<'_>, change: &OfferAnswered, commit: &Commit) {
+    fn on_offer_answered(&mut self, cx: &mut Scope<'_>, leg: LegId, status: u16, commit: &Commit) {
         let record = cx.record;
-        let leg = change.leg;
-        let status = change.status;
         if !matches!(status, 481 | 408 | dialer::FLOW_FAILED) {
             self.liveness.mark_active(record, leg);
             self.bridge.on_activity(record, leg, &Method::Invite);
@@ -1079,10 +1071,9 @@ impl Handlers {
     }
 
     /// Acts on a committed step of a move.
-    fn on_relocated(&mut self, cx: &mut Scope<'_>, change: &Relocated) {
+    fn on_relocated(&mut self, cx: &mut Scope<'_>, leg: LegId, state: Relocation) {
         let record = cx.record;
-        let Relocated { leg, state, .. } = *change;
-        self.relocator.on_relocated(cx, change);
+        self.relocator.on_relocated(cx, leg, state);
         self.liveness.resume(cx);
         cx.leg(leg).leg.finish_reaching();
         if state == Relocation::Pending {
@@ -1125,45 +1116,41 @@ impl Handlers {
         self.dialer.start(cx);
     }
 
-    /// Acts on the committed end of dialing, or of the whole call.
-    fn on_ending(
-        &mut self,
-        cx: &mut Scope<'_>,
-        change: &CallChange,
-        trigger: Option<CallEvent>,
-        commit: &Commit,
-    ) {
-        let call = cx.record.call;
-        let cdr = commit.cdr;
-        if let CallChange::End(end) = change {
-            cx.out.event(Event::Ended {
-                call,
-                disposition: Disposition::Answered,
-                by: end.by,
-                cdr,
-            });
-        } else if let CallChange::Fail(fail) = change {
-            cx.out.event(Event::Ended { call, disposition: fail.disposition, by: fail.by, cdr });
-        } else if let CallChange::DialFailed(fail) = change {
-            cx.out.event(Event::NotReplaced { call, cause: fail.cause.clone() });
-        }
+    /// Acts on the committed failure of a party that the call outlasts.
+    fn on_dial_failed(&mut self, cx: &mut Scope<'_>, trigger: Option<CallEvent>, commit: &Commit) {
         self.dialer.settle(cx, trigger.as_ref());
         self.hangup.confirm(cx, trigger);
-        if matches!(change, CallChange::End(_)) {
-            self.reinvites.reject_held(cx, &mut self.relay, |_, _| true);
-            reinvite::on_end(cx);
-        }
         self.release_legs(cx, commit);
-        if matches!(change, CallChange::Fail(_)) {
-            bridge::send_failure(cx, None);
-        }
+        self.stop(cx);
+    }
+
+    /// Acts on the committed end of a call that was not answered.
+    fn on_failed(&mut self, cx: &mut Scope<'_>, trigger: Option<CallEvent>, commit: &Commit) {
+        self.dialer.settle(cx, trigger.as_ref());
+        self.hangup.confirm(cx, trigger);
+        self.release_legs(cx, commit);
+        bridge::send_failure(cx, None);
+        self.stop(cx);
+    }
+
+    /// Acts on the committed end of an answered call.
+    fn on_ended(&mut self, cx: &mut Scope<'_>, trigger: Option<CallEvent>, commit: &Commit) {
+        self.hangup.confirm(cx, trigger);
+        self.reinvites.reject_held(cx, &mut self.relay, |_, _| true);
+        reinvite::on_end(cx);
+        self.release_legs(cx, commit);
+        self.stop(cx);
+    }
+
+    /// Stops dialing and, if the call has ended, everything else.
+    fn stop(&mut self, cx: &mut Scope<'_>) {
         self.leave_early_dialog(cx);
         self.dialer.stop(cx);
         if cx.is_finished() {
             self.liveness.stop(cx);
             self.doubts.stop(cx);
             join::on_end(cx);
-            siprec::committed(cx, None);
+            siprec::committed(cx, RecorderStep::Nothing);
             cx.legs.iter_mut().for_each(CallLeg::finish_reaching);
             script::report_end(cx);
         }
@@ -1296,11 +1283,7 @@ impl Handlers {
     /// entry.
     fn commit_lazily(&mut self, cx: &mut Scope<'_>) -> bool {
         let now = cx.now;
-        let change = (self.dialer.lazy_change(cx.record))
-            .or_else(|| self.bridge.lazy_change(cx.record))
-            .or_else(|| self.reinvites.lazy_change(cx))
-            .or_else(|| hangup::lazy_change(cx));
-        let Some(change) = change else {
+        let Some((change, then)) = self.lazy_change(cx) else {
             cx.agenda.lazy_commit_at.take_if(|at| *at <= now);
             return false;
         };
@@ -1311,9 +1294,23 @@ impl Handlers {
             .map_or(now, |at| Millis(at.saturating_add(2).saturating_mul(every)));
         let is_due = *cx.agenda.lazy_commit_at.get_or_insert(next) <= now;
         if is_due {
-            cx.propose(change, None);
+            cx.propose(change, then);
         }
         is_due
+    }
+
+    /// Returns the next change that awaits a lazy commit, and what follows it.
+    fn lazy_change(&self, cx: &Scope<'_>) -> Option<(CallChange, Then)> {
+        if let Some(ringing) = self.dialer.lazy_change(cx.record) {
+            return Some((ringing, Then::Nothing));
+        }
+        if let Some(ack) = self.bridge.lazy_change(cx.record) {
+            return Some((ack, Then::Confirm { ack: None }));
+        }
+        if let Some(reinvite) = self.reinvites.lazy_change(cx) {
+            return Some(reinvite);
+        }
+        hangup::lazy_change(cx).map(|release| (release, Then::Nothing))
     }
 }
 
@@ -1334,6 +1331,20 @@ fn has_dead_leg(cx: &Scope<'_>) -> bool {
         let path = leg.path().unwrap_or_else(|| cx.view(leg.id).invite_flow().into());
         cx.env.addresses.is_dead(path.flow.local)
     })
+}
+
+/// Reports the end or the failure that a committed change records, if any.
+fn report(cx: &mut Scope<'_>, change: &CallChange, cdr: Option<CdrId>) {
+    let call = cx.record.call;
+    if let CallChange::End(end) = change {
+        cx.out.event(Event::Ended { call, disposition: Disposition::Answered, by: end.by, cdr });
+    } else if let CallChange::Fail(fail) = change {
+        cx.out.event(Event::Ended { call, disposition: fail.disposition, by: fail.by, cdr });
+    } else if let CallChange::DialFailed(fail) = change {
+        cx.out.event(Event::NotReplaced { call, cause: fail.cause.clone() });
+    } else if let CallChange::Script(step) = change {
+        script::report(cx, step);
+    }
 }
 
 /// Stops retransmitting the 2xx, and sends the callee an ACK that has waited for the SDP answer.

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use super::dialer::{self, is_superseded};
 use super::liveness::Liveness;
-use super::scope::{CallEvent, NO_DIALOG, Scope};
+use super::scope::{CallEvent, NO_DIALOG, Scope, Then};
 use crate::{DropReason, Event, Unconfirmed};
 
 const MAX_RELAYED_BYE_BYTES: usize = 4 << 10;
@@ -93,7 +93,7 @@ pub(super) fn on_request(cx: &mut Scope<'_>, leg: LegId, request: ReceivedReques
         // The caller retransmits the CANCEL, which then reaches the successor call.
         _ if !is_bye && is_superseded(record) => cx.out.dropped(DropReason::Absorbed),
         _ if is_bye && record.may_leave(leg) => {
-            cx.propose(CallChange::Left(leg), Some(CallEvent::Request(leg, request)));
+            cx.propose(CallChange::Left(leg), Then::Vacate { leg, bye: request });
         }
         // Only a UAC may end an early dialog with BYE.
         (Some(LegState::Inviting), _) if leg != LegId::Inbound => {
@@ -127,7 +127,8 @@ pub(super) fn on_request(cx: &mut Scope<'_>, leg: LegId, request: ReceivedReques
             }
             end.hung_up = Some((leg, cseq));
             end.q850 = q850_of(&request.message);
-            cx.propose(CallChange::End(end), Some(CallEvent::Request(leg, request)));
+            let trigger = Some(CallEvent::Request(leg, request));
+            cx.propose(CallChange::End(end), Then::EndCall { trigger });
         }
         // A retransmission, a BYE that crossed ours, or a CANCEL after the final response, which has
         // no effect (section 9.2).
@@ -190,7 +191,7 @@ pub(super) fn end_if_expired(cx: &mut Scope<'_>, liveness: &mut Liveness) -> boo
 pub(super) fn record_interim(cx: &mut Scope<'_>) -> bool {
     let is_due = cx.record.next_interim().is_some_and(|at| at <= cx.now);
     if is_due {
-        cx.propose(CallChange::Interim, None);
+        cx.propose(CallChange::Interim, Then::Nothing);
     }
     is_due
 }
@@ -225,7 +226,7 @@ pub(super) fn end(
     let cause = if ack_timed_out { cx.cause_if_unwanted(cause) } else { cause };
     let end = with_byes(cx, by, cause, without_dialog);
     let end = End { ack_timed_out, is_ack_missing: ack_timed_out || end.is_ack_missing, ..end };
-    cx.propose(CallChange::End(end), trigger);
+    cx.propose(CallChange::End(end), Then::EndCall { trigger });
 }
 
 /// Builds an end that sends a BYE to both peers, except to `except`.
@@ -262,7 +263,7 @@ pub(super) fn lazy_change(cx: &Scope<'_>) -> Option<CallChange> {
 /// Proposes that a tombstone releases the money that it holds, if that is due. Returns whether it did.
 pub(super) fn release_holds(cx: &mut Scope<'_>) -> bool {
     let Some(change) = lazy_change(cx).filter(|_| !cx.has_expired()) else { return false };
-    cx.propose_with(change, None, None);
+    cx.propose_with(change, None, Then::Nothing);
     true
 }
 

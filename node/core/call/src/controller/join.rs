@@ -36,7 +36,7 @@ use holdline_sip::header::session_timer::refresh_fields;
 use holdline_sip::message::{Message, Method};
 use serde::{Deserialize, Serialize};
 
-use super::scope::{CallEvent, Scope};
+use super::scope::{CallEvent, Scope, Then};
 use super::{dialer, own_response, relocation};
 use crate::media::has_ports;
 use crate::session_timer;
@@ -127,7 +127,7 @@ pub(super) fn propose_offer(cx: &mut Scope<'_>, to: LegId, of: LegId, sdp: Bytes
     // The timer was negotiated between the current ends, so it does not apply to one that joins.
     let session_s = session_interval(cx).filter(|_| cx.record.opposite(to) == Some(of));
     let offer = Offer { request: cx.next_request(to), sdp, of, session_s, authorization: None };
-    cx.propose(CallChange::Offer(Box::new(offer)), None);
+    cx.propose(CallChange::Offer(Box::new(offer)), Then::SendOffer(to));
 }
 
 /// Returns the SDP of our re-INVITE, for the legs that [`next_offer`] has returned.
@@ -240,20 +240,20 @@ pub(super) fn on_response(cx: &mut Scope<'_>, leg: LegId, kind: RequestKind, res
     let before = offer.authorization.as_deref();
     let authorization =
         cx.view(leg).authorize(&cx.env.routing, &response, address(dialog).uri, before);
-    let change = if authorization.is_some() && cx.may_change(leg) {
-        CallChange::Offer(Box::new(Offer {
-            request: cx.next_request(leg),
-            authorization,
-            ..offer.clone()
-        }))
-    } else {
-        let status = status_of(&response);
-        let sdp = Sdp::in_message(response.bytes());
-        let target = cx.new_target(leg, &response, None);
-        let session_by = session_timer::expiry(record, cx.now, TimerRewrite::Keep, &response);
-        CallChange::OfferAnswered(Box::new(OfferAnswered { leg, status, sdp, target, session_by }))
-    };
-    cx.propose(change, Some(CallEvent::Response(leg, kind, response)));
+    if authorization.is_some() && cx.may_change(leg) {
+        let retry = Offer { request: cx.next_request(leg), authorization, ..offer.clone() };
+        return cx
+            .propose(CallChange::Offer(Box::new(retry)), Then::RetryOffer { leg, kind, response });
+    }
+    let status = status_of(&response);
+    let sdp = Sdp::in_message(response.bytes());
+    let target = cx.new_target(leg, &response, None);
+    let session_by = session_timer::expiry(record, cx.now, TimerRewrite::Keep, &response);
+    let change = OfferAnswered { leg, status, sdp, target, session_by };
+    cx.propose(
+        CallChange::OfferAnswered(Box::new(change)),
+        Then::FinishOffer { leg, kind, response },
+    );
 }
 
 /// Proposes that our re-INVITE has failed without a response, as if with this status.
@@ -263,7 +263,7 @@ pub(super) fn on_lost(cx: &mut Scope<'_>, leg: LegId, cseq: u32, status: u16) {
     {
         let (sdp, target, session_by) = Default::default();
         let change = OfferAnswered { leg, status, sdp, target, session_by };
-        cx.propose(CallChange::OfferAnswered(Box::new(change)), None);
+        cx.propose(CallChange::OfferAnswered(Box::new(change)), Then::FailOffer { leg, status });
     }
 }
 

@@ -37,7 +37,7 @@ use holdline_sip::header::session_timer::refresh_fields;
 use holdline_sip::message::{Address, HeaderName, Message, Method, Uri};
 use serde::{Deserialize, Serialize};
 
-use super::scope::{CallEvent, Scope};
+use super::scope::{CallEvent, Scope, Then};
 use super::{join, relocation};
 use crate::environment::Environment;
 use crate::media::lacks_relay;
@@ -336,7 +336,7 @@ impl Liveness {
         }
         let request = cx.next_request(leg.id);
         watch.checked = Some((leg.id, request.cseq));
-        cx.propose(CallChange::LocalRequest(request), None);
+        cx.propose(CallChange::LocalRequest(request), Then::SendProbe(request));
         true
     }
 
@@ -371,7 +371,7 @@ impl Liveness {
                 self.unwatch(cx, side);
             }
         }
-        cx.propose(CallChange::Verified(until), None);
+        cx.propose(CallChange::Verified(until), Then::Nothing);
         true
     }
 
@@ -435,7 +435,7 @@ impl Liveness {
                 self.schedule_next(cx, side);
             } else if self.take_turn(cx, side, leg.id) {
                 let request = cx.next_request(leg.id);
-                cx.propose(CallChange::LocalRequest(request), None);
+                cx.propose(CallChange::LocalRequest(request), Then::SendProbe(request));
                 return true;
             }
         }
@@ -476,6 +476,7 @@ impl Liveness {
         cx: &mut Scope<'_>,
         LocalRequest { to, cseq, .. }: LocalRequest,
     ) {
+        cx.leg(to).leg.cseq_committed();
         let Some((side, dialog)) = cx.record.side_of(to).zip(cx.record.dialog(to)) else { return };
         self.abandon_probe(cx, side);
         let Some(watch) = self.watch(side) else { return };
@@ -613,6 +614,6 @@ impl Liveness {
 /// Handles a 2xx to our session refresh, which may change the remote target (RFC 3311 section 5.1).
 pub(super) fn on_refreshed(cx: &mut Scope<'_>, leg: LegId, response: &Message) {
     if let Some(target) = cx.new_target(leg, response, None).filter(|_| !cx.is_finished()) {
-        cx.propose(CallChange::Retargeted { leg, target: Box::new(target) }, None);
+        cx.propose(CallChange::Retargeted { leg, target: Box::new(target) }, Then::Nothing);
     }
 }

@@ -14,7 +14,7 @@ use holdline_sdp::{
 use holdline_sip::message::{HeaderName, Message, Method, ReceivedRequest};
 
 use super::liveness::Liveness;
-use super::scope::{CallEvent, Scope, TOO_MANY};
+use super::scope::{Scope, TOO_MANY, Then};
 use super::{hangup, join, relocation};
 use crate::media::{
     bad_media, check_recordable, has_ports, lacks_relay, reason_phrase, return_to_former, successor,
@@ -86,7 +86,7 @@ pub(super) fn propose(
     let record = cx.record;
     let cseq = request.message.cseq().number;
     let mut media = record.media.as_deref().cloned().ok_or(NO_PORTS)?;
-    match *needed {
+    let then = match *needed {
         Needed::Reject(rejection) => return Err(rejection),
         Needed::Play(digit)
             if media.digits.iter().any(|played| (played.cseq, played.digit) == (cseq, digit)) =>
@@ -95,14 +95,16 @@ pub(super) fn propose(
             return Ok(());
         }
         _ if !cx.may_change(from) => return Err(TOO_MANY),
-        Needed::Play(digit) => play(&mut media, cseq, digit),
-        Needed::Streams(streams) => cx.assign_ports(record, &mut media, streams),
-    }
-    cx.propose_with(
-        CallChange::Media,
-        Some(media),
-        Some(CallEvent::Request(from, request.clone())),
-    );
+        Needed::Play(digit) => {
+            play(&mut media, cseq, digit);
+            Then::AcceptInfo { leg: from, request: request.clone() }
+        }
+        Needed::Streams(streams) => {
+            cx.assign_ports(record, &mut media, streams);
+            Then::ForwardSdp { leg: from, request: request.clone() }
+        }
+    };
+    cx.propose_with(CallChange::Media, Some(media), then);
     Ok(())
 }
 
@@ -132,7 +134,7 @@ pub(super) fn act(cx: &mut Scope<'_>) -> bool {
         return watch(cx, media);
     };
     cx.assign_ports(record, &mut next, 0);
-    cx.propose_with(CallChange::Media, Some(next), None);
+    cx.propose_with(CallChange::Media, Some(next), Then::StartPlanned);
     true
 }
 
@@ -144,7 +146,8 @@ fn watch(cx: &mut Scope<'_>, media: &CallMedia) -> bool {
         ends.map(|leg| leg.id).filter(|leg| relocation::is_unreachable(cx, *leg)).collect();
     let has_changed = watched != media.watched;
     if has_changed {
-        cx.propose_with(CallChange::Media, Some(CallMedia { watched, ..media.clone() }), None);
+        let next = CallMedia { watched, ..media.clone() };
+        cx.propose_with(CallChange::Media, Some(next), Then::StartPlanned);
     }
     has_changed
 }
@@ -181,8 +184,8 @@ pub(super) fn on_late_acceptance(
     let offer = Carrier::Offer(kind.cseq().unwrap_or_default());
     let answer = Sdp::in_message(response.bytes());
     Negotiations { record, media: &mut media }.accept(id.into(), offer, &answer);
-    let trigger = CallEvent::Response(id, kind, response.clone());
-    cx.propose_with(CallChange::Media, Some(media), Some(trigger));
+    let then = Then::AckLateOffer { leg: id, kind, response: response.clone() };
+    cx.propose_with(CallChange::Media, Some(media), then);
     true
 }
 
@@ -254,7 +257,7 @@ pub(super) fn on_digit(cx: &mut Scope<'_>, digit: Digit) {
         return cx.out.dropped(DropReason::Digit);
     }
     let request = cx.next_request(to);
-    cx.propose(CallChange::LocalRequest(request), Some(CallEvent::Digit(digit)));
+    cx.propose(CallChange::LocalRequest(request), Then::SendDigit { request, digit });
 }
 
 /// Sends the INFO for a digit. A successor does not resend it, because a repeated digit does more

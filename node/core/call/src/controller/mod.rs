@@ -1,8 +1,9 @@
 //! A call: its committed record, its legs, and the controller that decides what an event on one leg
 //! means for the others.
 //!
-//! [`Call`] runs the loop of proposing a change, waiting for its commit, and acting on it. The
-//! decisions are made by one handler per concern, which `handlers` dispatches to:
+//! [`Call`] runs the loop of proposing a change, waiting for its commit, and acting on it. Each
+//! proposal names what follows its commit ([`Then`]). The decisions are made by one handler per concern,
+//! which `handlers` dispatches to:
 //!
 //! | handler | decides |
 //! |---|---|
@@ -99,7 +100,7 @@ pub(crate) use idle::{IdleCall, SettledCall, has_nothing_to_resend};
 use metering::CallSource;
 pub(crate) use orders::{over_quota, too_many_orders};
 pub(crate) use scope::PendingOrder;
-use scope::{Agenda, CallLeg, Scope};
+use scope::{Agenda, CallLeg, Scope, Then, Trigger};
 pub(crate) use scope::{CallEvent, Ctx, NO_DIALOG, Outbox, Referred, Unreached};
 pub(crate) use standalone::{DIALOG_INFO, Standalone, StandaloneInput};
 
@@ -199,7 +200,7 @@ impl Call {
         };
         let rejection = media.as_ref().err().copied();
         if let Ok(media) = media {
-            cx.propose_with(CallChange::Admit(Box::new(admit)), media, None);
+            cx.propose_with(CallChange::Admit(Box::new(admit)), media, Then::StartCall);
         }
         handlers.start(&mut cx, invite, is_successor);
         let Some(rejection) = rejection else { return Some(this) };
@@ -444,7 +445,7 @@ impl Call {
         self.record.assert_consistent();
         let (mut cx, handlers) = self.split(ctx);
         flags::report(&mut cx, &command.change);
-        handlers.committed(&mut cx, &command.change, proposal.trigger, &commit);
+        handlers.committed(&mut cx, &command.change, proposal.then, &commit);
         CallFate::Keep
     }
 
@@ -538,7 +539,11 @@ impl Call {
         {
             let epoch = self.agenda.epoch;
             self.record = CallRecord::admitted(self.record.call, Step(0), epoch, ctx.now, &admit);
-            self.split(ctx).0.propose_with(CallChange::Admit(Box::new(admit)), None, None);
+            self.split(ctx).0.propose_with(
+                CallChange::Admit(Box::new(admit)),
+                None,
+                Then::StartCall,
+            );
             return CallFate::Keep;
         }
         self.not_admitted(ctx, rejection, cause)
@@ -672,7 +677,7 @@ fn run(cx: &mut Scope<'_>, handlers: &mut Handlers) {
             return cx.park();
         }
         let next_waiting = cx.out.waiting.get(&cx.record.call).next();
-        let may_delay_bye = next_waiting.is_some_and(|event| event.bye().is_none());
+        let may_delay_bye = next_waiting.is_some_and(|event| Trigger::of(event).bye().is_none());
         match cx.pop() {
             Some(event) => match handlers::query_for(cx, &event) {
                 Some(query) => wait_for(cx, handlers, query, event),

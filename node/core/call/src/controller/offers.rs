@@ -8,7 +8,7 @@ use holdline_model::{CallChange, CallRecord, Dialog, Exchange, LegId, Sdp};
 use holdline_sdp::{SdpError, inspect};
 use holdline_sip::message::{Message, Method, ReceivedRequest};
 
-use super::scope::{CallEvent, Scope, TOO_MANY};
+use super::scope::{CallEvent, Scope, TOO_MANY, Then, Trigger};
 use crate::media::bad_media;
 use crate::negotiate::Negotiations;
 use crate::rejection::Rejection;
@@ -45,14 +45,15 @@ pub(super) fn commit_first(
     if is_silent && !is_prack && inspect(sdp).is_ok_and(|offer| offer.streams > 0) {
         return Err(bad_media(SdpError::NoCodec));
     }
-    let event = CallEvent::Request(from, request.clone());
+
     if cx.agenda.is_blocked() {
-        cx.push(event);
+        cx.push(CallEvent::Request(from, request.clone()));
     } else if is_prack && !cx.may_change(from) {
         // The other methods have passed this check.
         return Err(TOO_MANY);
     } else {
-        cx.propose_with(CallChange::Media, Some(next), Some(event));
+        let then = Then::ForwardSdp { leg: from, request: request.clone() };
+        cx.propose_with(CallChange::Media, Some(next), then);
     }
     Ok(false)
 }
@@ -70,12 +71,11 @@ fn planned(media: &CallMedia, id: RequestId) -> Option<&LocalSdp> {
 /// Returns whether a request, or an earlier one from its leg, already waits for a commit. That must not
 /// be overtaken, because the peer would then reject its lower CSeq number (RFC 3261 section 12.2.2).
 pub(super) fn has_earlier(cx: &Scope<'_>, from: LegId, cseq: u32) -> bool {
-    let deciding = cx.agenda.proposal.iter().flat_map(|proposal| &proposal.trigger);
     cx.record.media.is_some()
-        && deciding.chain(cx.out.waiting.get(&cx.record.call)).any(|event| {
-            let CallEvent::Request(leg, ReceivedRequest { message, .. }) = event else {
+        && cx.agenda.queued(cx.out, cx.record.call).any(|event| {
+            let Trigger::Request(leg, ReceivedRequest { message, .. }) = event else {
                 return false;
             };
-            *leg == from && message.cseq().number <= cseq && *message.method() != Method::Ack
+            leg == from && message.cseq().number <= cseq && *message.method() != Method::Ack
         })
 }

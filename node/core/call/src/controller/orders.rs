@@ -20,7 +20,7 @@ use holdline_sip::message::Method;
 use serde::{Deserialize, Serialize};
 
 use super::bridge::Bridge;
-use super::scope::{CallEvent, CallLeg, PendingOrder, Scope};
+use super::scope::{CallLeg, DialReason, PendingOrder, Scope, Then};
 use super::{dialer, media, relocation, transfer};
 use crate::{Event, TransferOutcome};
 
@@ -60,7 +60,7 @@ impl Orders {
         } else if let Some(ack) =
             bridge.lazy_change(record).filter(|_| cx.agenda.hold_until.is_none())
         {
-            cx.propose(ack, None);
+            cx.propose(ack, Then::Confirm { ack: None });
             return true;
         } else if cx.now < pending.wait_until && is_early(cx, &pending.order) {
             self.wake_at = Some(pending.wait_until);
@@ -89,9 +89,12 @@ impl Orders {
             Some(mut party) => {
                 let charge = party.transfer.as_mut().and_then(|transfer| transfer.charge.as_mut());
                 charge.into_iter().for_each(|charge| charge.order = Some(id));
-                dialer::dial(cx, party, None);
+                dialer::dial(cx, party, DialReason::Order(id));
             }
-            None => cx.propose(CallChange::Ordered(Box::new(Ordered { id, order })), None),
+            None => {
+                let change = CallChange::Ordered(Box::new(Ordered { id, order }));
+                cx.propose(change, Then::AcknowledgeOrder(id));
+            }
         }
         Ok(())
     }
@@ -105,13 +108,8 @@ impl Orders {
     }
 
     /// Acknowledges the order that a committed change has accepted, ahead of any queued event.
-    pub(super) fn on_committed(&mut self, cx: &mut Scope<'_>, change: &CallChange) {
-        let dialed = transfer_order(change);
-        if dialed.is_some() {
-            transfer::report(cx, TransferKind::Transfer, TransferOutcome::Started);
-        }
-        let id = if let CallChange::Ordered(ordered) = change { Some(ordered.id) } else { dialed };
-        if is_oldest(cx, id) {
+    pub(super) fn acknowledge(&mut self, cx: &mut Scope<'_>, id: u64) {
+        if is_oldest(cx, Some(id)) {
             self.report(cx, Ok(()));
         }
     }
@@ -152,17 +150,20 @@ impl Orders {
         let is_heard = (record.connected_ends().is_some() || is_own_audio) && !record.is_held();
         let relay = record.media.as_deref().filter(|media| media.outdated.is_empty() && is_heard);
         match (next.tone(), relay.filter(|_| receives_events(record, next.to))) {
-            (None, _) => cx.propose(CallChange::DigitSent(None), None),
+            (None, _) => cx.propose(CallChange::DigitSent(None), Then::Nothing),
             _ if record.leg(next.to).is_some_and(|leg| leg.offer().is_some()) => return false,
             (Some(digit), Some(relay)) => {
                 let mut relay = relay.clone();
                 media::play(&mut relay, NO_CSEQ, digit);
-                cx.propose_with(CallChange::DigitSent(None), Some(relay), None);
+                cx.propose_with(CallChange::DigitSent(None), Some(relay), Then::Nothing);
             }
             (Some(_), None) if must_info_wait(cx, next.to) => return false,
             (Some(digit), None) => {
-                let info = cx.next_request(next.to);
-                cx.propose(CallChange::DigitSent(Some(info)), Some(CallEvent::Digit(digit)));
+                let request = cx.next_request(next.to);
+                cx.propose(
+                    CallChange::DigitSent(Some(request)),
+                    Then::SendDigit { request, digit },
+                );
             }
         }
         true

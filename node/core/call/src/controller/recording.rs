@@ -18,7 +18,7 @@ use super::bridge::Bridge;
 use super::hangup;
 use super::join;
 use super::liveness::Liveness;
-use super::scope::Scope;
+use super::scope::{Scope, Then};
 use crate::Event;
 use crate::negotiate::Negotiations;
 
@@ -83,7 +83,7 @@ impl RecordingWatch {
             // The announcement and the move to the relay wait for the caller's ACK.
             let ack =
                 bridge.lazy_change(record).filter(|_| is_announcing || record.media.is_none());
-            return ack.map(|ack| cx.propose(ack, None)).is_some();
+            return ack.map(|ack| cx.propose(ack, Then::Confirm { ack: None })).is_some();
         }
         if record.media.is_none() {
             return self.start_relay(cx);
@@ -165,7 +165,7 @@ impl RecordingWatch {
             Ok(mut media) => {
                 Negotiations { record, media: &mut media }.follow(record, &CallChange::Media);
                 self.asked = Some(record.step.next());
-                cx.propose_with(CallChange::Media, Some(media), None);
+                cx.propose_with(CallChange::Media, Some(media), Then::StartPlanned);
             }
             Err(cause) => {
                 let Some(first) = record.active_recordings().first() else { return false };
@@ -207,7 +207,7 @@ fn leave_relay(cx: &mut Scope<'_>) -> bool {
     };
     let moved = media.legs.iter().map(|own| own.leg).filter(|leg| !media.is_direct(*leg));
     let change = RecordingOutcome::RelayDeclined(moved.filter_map(told).collect());
-    cx.propose_with(CallChange::Recording(Box::new(change)), None, None);
+    cx.propose_with(CallChange::Recording(Box::new(change)), None, Then::Nothing);
     true
 }
 
@@ -232,5 +232,5 @@ fn propose(cx: &mut Scope<'_>, change: RecordingOutcome) {
     if let RecordingOutcome::Failed { cause, .. } = &change {
         cx.out.event(Event::NotRecorded { call: cx.record.call, cause: cause.clone() });
     }
-    cx.propose(CallChange::Recording(Box::new(change)), None);
+    cx.propose(CallChange::Recording(Box::new(change)), Then::Nothing);
 }

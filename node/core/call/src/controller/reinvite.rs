@@ -28,7 +28,7 @@ use super::bridge::Bridge;
 use super::join::finish_offer;
 use super::offers;
 use super::relay::{self, Relay};
-use super::scope::{CallEvent, NO_DIALOG, OVERLAPPING, Relayed, Scope, TOO_MANY};
+use super::scope::{CallEvent, NO_DIALOG, OVERLAPPING, Relayed, Scope, TOO_MANY, Then};
 use crate::rejection::Rejection;
 use crate::{DropReason, RejectReason};
 
@@ -203,9 +203,9 @@ impl Reinvites {
             && !self.acked.contains(&from)
     }
 
-    /// Returns the change to commit lazily: that a re-INVITE was acknowledged, or that it is still
-    /// pending.
-    pub(super) fn lazy_change(&self, cx: &Scope<'_>) -> Option<CallChange> {
+    /// Returns the change to commit lazily, and what follows it: that a re-INVITE was acknowledged, or
+    /// that it is still pending.
+    pub(super) fn lazy_change(&self, cx: &Scope<'_>) -> Option<(CallChange, Then)> {
         let is_new = |from: &&LegId| {
             cx.record
                 .leg(**from)
@@ -213,13 +213,15 @@ impl Reinvites {
                 .is_some_and(|reinvite| !reinvite.acked)
         };
         if let Some(from) = self.acked.iter().find(is_new) {
-            return Some(CallChange::ReinviteAcked { from: *from, ack: Bytes::new() });
+            let change = CallChange::ReinviteAcked { from: *from, ack: Bytes::new() };
+            return Some((change, Then::ForgetAck(*from)));
         }
         let mut uncommitted = cx.legs.iter().filter(|leg| committed(cx, leg.id).is_none());
         let pending = uncommitted.find_map(|leg| {
             reinviting(leg.id, served(cx, leg.id).filter(|transaction| transaction.is_pending())?)
-        });
-        pending.map(|reinviting| CallChange::Reinviting(Box::new(reinviting)))
+        })?;
+        let then = Then::SendTrying(pending.exchange.from);
+        Some((CallChange::Reinviting(Box::new(pending)), then))
     }
 }
 
@@ -341,7 +343,6 @@ pub(super) fn on_response(
     response: Message,
 ) {
     let status = status_of(&response);
-    let kind = RequestKind::Relayed(sent_cseq);
     if to == LegId::Inbound && (200..300).contains(&status) {
         // The caller could not accept a re-INVITE without having our 2xx.
         bridge.mark_acked(cx);
@@ -349,17 +350,18 @@ pub(super) fn on_response(
     let source = relay::source(cx, to, sent_cseq)
         .filter(|(_, served)| served.key == Served::Reinvite)
         .and_then(|(exchange, served)| Some((reinviting(exchange.from, served)?, served)));
-    let change = match source {
+    let (change, then) = match source {
         None if status < 200 => return,
         None => match settled(cx, relay, to, sent_cseq, &response) {
-            Some(change) => change,
+            Some(change) => (change, Then::Renumber { to, sent_cseq, response }),
             None => return,
         },
         Some((reinvite, _)) if status < 200 => {
             if committed(cx, reinvite.exchange.from).is_some() {
                 return send_provisional(cx, reinvite.exchange.from, Some(&response));
             }
-            CallChange::Reinviting(Box::new(reinvite))
+            let then = Then::RelayProvisional { exchange: reinvite.exchange, response };
+            (CallChange::Reinviting(Box::new(reinvite)), then)
         }
         Some((reinvite, served)) => {
             let (mut targets, session_by) =
@@ -374,15 +376,20 @@ pub(super) fn on_response(
                 targets,
                 session_by,
             };
-            relay::renumbering(cx, to, sent_cseq, &response)
-                .unwrap_or(CallChange::Reinvited(Box::new(change)))
+            match relay::renumbering(cx, to, sent_cseq, &response) {
+                Some(renumbering) => (renumbering, Then::Renumber { to, sent_cseq, response }),
+                None => {
+                    let then = Then::RelayFinal { exchange: change.reinvite.exchange, response };
+                    (CallChange::Reinvited(Box::new(change)), then)
+                }
+            }
         }
     };
-    cx.propose(change, Some(CallEvent::Response(to, kind, response)));
+    cx.propose(change, then);
 }
 
-/// Handles a final response to a re-INVITE that this owner is not relaying. Returns the change that
-/// must be committed before it can be acknowledged, if there is one.
+/// Handles a final response to a re-INVITE that this owner is not relaying. Returns the renumbering
+/// that must be committed before it can be acknowledged, if there is one.
 fn settled(
     cx: &mut Scope<'_>,
     relay: &Relay,

@@ -29,7 +29,8 @@ use serde::{Deserialize, Serialize};
 use super::bridge::is_in_early_dialog;
 use super::join::finish_offer;
 use super::scope::{
-    CallEvent, NO_DIALOG, OVERLAPPING, Relayed, Scope, TOO_MANY, callee_dialog, early_response,
+    CallEvent, NO_DIALOG, OVERLAPPING, Relayed, Scope, TOO_MANY, Then, callee_dialog,
+    early_response,
 };
 use super::{offers, relocation};
 use crate::rejection::Rejection;
@@ -495,7 +496,12 @@ pub(super) fn commit_response(cx: &mut Scope<'_>, to: LegId, sent_cseq: u32, res
     let record = cx.record;
     let change = match source(cx, to, sent_cseq).filter(|_| !cx.is_finished()) {
         None => None,
-        Some(_) if status_of(&response) >= 300 => renumbering(cx, to, sent_cseq, &response),
+        Some(_) if status_of(&response) >= 300 => {
+            if let Some(change) = renumbering(cx, to, sent_cseq, &response) {
+                return cx.propose(change, Then::Renumber { to, sent_cseq, response });
+            }
+            None
+        }
         Some((exchange, served)) => {
             let request = &served.request.message;
             let sdp = [request, &response].map(|message| Sdp::in_message(message.bytes()));
@@ -512,10 +518,7 @@ pub(super) fn commit_response(cx: &mut Scope<'_>, to: LegId, sent_cseq: u32, res
         }
     };
     match change {
-        Some(change) => cx.propose(
-            change,
-            Some(CallEvent::Response(to, RequestKind::Relayed(sent_cseq), response)),
-        ),
+        Some(change) => cx.propose(change, Then::RelayResponse { to, sent_cseq, response }),
         None => relay_response(cx, to, sent_cseq, &response),
     }
 }
@@ -606,10 +609,10 @@ fn authorization(cx: &Scope<'_>, to: LegId, sent_cseq: u32, response: &Message) 
 
 /// Acts on a committed shift of the CSeq numbers: finishes the request to which `response` belongs,
 /// and retries it if that was a challenge.
-pub(super) fn on_renumbered(cx: &mut Scope<'_>, to: LegId, kind: RequestKind, response: &Message) {
-    let sent_cseq = kind.cseq().unwrap_or_default();
+pub(super) fn on_renumbered(cx: &mut Scope<'_>, to: LegId, sent_cseq: u32, response: &Message) {
+    cx.leg(to).leg.cseq_committed();
     if *response.method() == Method::Invite {
-        finish_offer(cx, to, kind, response);
+        finish_offer(cx, to, RequestKind::Relayed(sent_cseq), response);
     }
     let authorization = authorization(cx, to, sent_cseq, response);
     let Some(((exchange, served), dialog)) = source(cx, to, sent_cseq).zip(cx.record.dialog(to))

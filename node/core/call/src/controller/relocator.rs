@@ -25,7 +25,7 @@ use super::bridge::Bridge;
 use super::relocation::{
     is_draining, is_moving, is_planned, is_unsettled, may_return, must_leave, way_back,
 };
-use super::scope::{CallEvent, Scope, is_bridging};
+use super::scope::{Scope, Then, is_bridging};
 use super::{dialer, join, reinvite};
 use crate::media::keys;
 
@@ -191,22 +191,23 @@ impl Relocator {
                 return false;
             }
         }
-        cx.propose_with(CallChange::Media, Some(CallMedia { former: None, ..media.clone() }), None);
+        let next = CallMedia { former: None, ..media.clone() };
+        cx.propose_with(CallChange::Media, Some(next), Then::StartPlanned);
         true
     }
 
     /// Starts afresh with a leg whose new path or outcome is committed.
-    pub(super) fn on_relocated(&mut self, cx: &Scope<'_>, change: &Relocated) {
-        let Some(state) = self.state(cx.record, change.leg) else { return };
+    pub(super) fn on_relocated(&mut self, cx: &Scope<'_>, leg: LegId, reached: Relocation) {
+        let Some(state) = self.state(cx.record, leg) else { return };
         // A relayed call may have no audio, so further flows prolong its move only a little.
-        let is_limited = change.state == Relocation::Pending && cx.record.media.is_some();
+        let is_limited = reached == Relocation::Pending && cx.record.media.is_some();
         let grace_ms =
             if state.flows_tried <= MAX_FLOWS_TRIED { cx.env.options.timers.t2_ms() } else { 0 };
         let soonest = cx.now.plus_ms(grace_ms.into());
         *state = Move {
             give_up_at: state.give_up_at.filter(|_| is_limited).map(|at| at.max(soonest)),
             is_extended: state.is_extended && is_limited,
-            is_over: change.state.has_failed(),
+            is_over: reached.has_failed(),
             flows_tried: state.flows_tried,
             ..Move::default()
         };
@@ -340,7 +341,7 @@ impl Move {
         let Some(flow) = flows_to_probe(cx, leg).into_iter().find(is_new) else { return false };
         self.probed.push((flow, now));
         let request = cx.next_request(leg);
-        cx.propose(CallChange::LocalRequest(request), Some(CallEvent::Probe(flow)));
+        cx.propose(CallChange::LocalRequest(request), Then::ProbeFlow { request, flow });
         true
     }
 
@@ -449,7 +450,8 @@ fn after_t1s(cx: &Scope<'_>, since: Millis, t1s: u64) -> Millis {
 }
 
 fn propose(cx: &mut Scope<'_>, leg: LegId, path: LegPath, state: Relocation) {
-    cx.propose(CallChange::Relocated(Box::new(Relocated { leg, path, state })), None);
+    let change = CallChange::Relocated(Box::new(Relocated { leg, path, state }));
+    cx.propose(change, Then::ContinueMove { leg, state });
 }
 
 fn is_user(cx: &Scope<'_>, leg: LegId) -> bool {
@@ -618,14 +620,14 @@ fn redial(cx: &mut Scope<'_>) {
     if let Some(attempt) = cut.first().copied().filter(|_| goes_on && record.pending().any(is_live))
     {
         let change = BranchFailed { attempt, best: None, retry: None, cancels: true };
-        return cx.propose(CallChange::BranchFailed(Box::new(change)), None);
+        return dialer::end_branch(cx, change, None);
     }
     let may_redial = goes_on && is_bridging(record) && record.may_redial();
     let targets = if may_redial { moved_targets(cx) } else { Vec::new() };
     if targets.is_empty() {
         dialer::cancel(cx, CancelCause::AddressLost, None);
     } else {
-        cx.propose(CallChange::Redial(targets), None);
+        cx.propose(CallChange::Redial(targets), Then::StartRound { trigger: None });
     }
 }
 

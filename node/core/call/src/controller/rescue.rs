@@ -10,7 +10,7 @@ use holdline_model::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::scope::Scope;
+use super::scope::{DialReason, Scope};
 use super::{dialer, transfer};
 use crate::TransferOutcome;
 
@@ -84,7 +84,7 @@ pub(super) fn abandoned_callee(record: &CallRecord) -> Option<(LegId, Millis)> {
 /// Proposes dialing the servers that the engine has found.
 pub(super) fn on_routed(cx: &mut Scope<'_>, leg: LegId, party: Result<Dial, Cause>) {
     match party {
-        Ok(party) if is_possible(cx, leg) => dialer::dial(cx, party, None),
+        Ok(party) if is_possible(cx, leg) => dialer::dial(cx, party, DialReason::Rescue),
         Ok(_) => {}
         Err(cause) => transfer::report(cx, TransferKind::Rescue, TransferOutcome::Rejected(cause)),
     }

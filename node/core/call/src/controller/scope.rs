@@ -2,6 +2,7 @@
 //! and to propose.
 
 pub(super) mod closing;
+mod then;
 
 use std::borrow::Cow;
 use std::collections::VecDeque;
@@ -36,6 +37,7 @@ use crate::rejected_requests::RejectedRequests;
 use crate::rejection::Rejection;
 use crate::stir::passport;
 use crate::{DropReason, Event, Output, Query, RejectReason};
+pub(super) use then::{DialReason, RecorderStep, Then};
 
 /// The rate at which each end may change a call: 2 per second with a burst of 30.
 const CHANGES: MeterRate = MeterRate::new(2, 30);
@@ -110,8 +112,7 @@ pub(crate) enum CallEvent {
     OfferLost(LegId, u32, u16),
     /// A message from the peer of a leg that has to move has arrived on this flow.
     Seen(LegId, Flow),
-    /// The trigger of a probe that tests whether this flow reaches a peer.
-    Probe(Flow),
+
     /// An administrator hangs up.
     HangUp,
     /// The engine has routed a REFER that the switch carries out.
@@ -141,37 +142,6 @@ pub(crate) enum CallEvent {
 }
 
 impl CallEvent {
-    /// Returns whether both events would cause the same proposal, as a retransmission does.
-    fn is_duplicate_of(&self, other: &Self) -> bool {
-        match (self, other) {
-            (Self::Request(leg, one), Self::Request(other_leg, other)) => {
-                let one = one.message.cseq();
-                let other = other.message.cseq();
-                (leg, one.number, one.method) == (other_leg, other.number, other.method)
-            }
-            (Self::Response(leg, kind, one), Self::Response(other_leg, other_kind, other)) => {
-                let is_final = one.status() >= Some(200);
-                (leg, kind, one.status(), one.to().tag)
-                    == (other_leg, other_kind, other.status(), other.to().tag)
-                    && (is_final || one == other)
-            }
-            (Self::Silent(one), Self::Silent(other))
-            | (Self::Fetched(one, _), Self::Fetched(other, _)) => one == other,
-            (Self::AckMissing(leg, key), Self::AckMissing(other_leg, other)) => {
-                (leg, key) == (other_leg, other)
-            }
-            (Self::OfferLost(one, ..), Self::OfferLost(other, ..))
-            | (Self::Seen(one, _), Self::Seen(other, _)) => one == other,
-            (Self::Digit(_), _) => false,
-            _ => discriminant(self) == discriminant(other),
-        }
-    }
-
-    pub(super) fn bye(&self) -> Option<&Message> {
-        let Self::Request(_, request) = self else { return None };
-        Some(&request.message).filter(|message| *message.method() == Method::Bye)
-    }
-
     /// Returns the leg if the event is a 2xx to its initial INVITE.
     fn answered_leg(&self) -> Option<LegId> {
         let Self::Response(leg, RequestKind::Invite, response) = self else { return None };
@@ -181,6 +151,71 @@ impl CallEvent {
     /// Returns whether a peer retransmits the event if it is dropped.
     const fn is_retransmitted(&self) -> bool {
         matches!(self, Self::Request(..) | Self::Response(..))
+    }
+}
+
+/// A borrowed [`CallEvent`]. A [`Then`] keeps the parts of a message's event apart.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Trigger<'a> {
+    Request(LegId, &'a ReceivedRequest),
+    Response(LegId, RequestKind, &'a Message),
+    /// An event that is neither a request nor a response.
+    Other(&'a CallEvent),
+}
+
+impl<'a> Trigger<'a> {
+    pub(super) fn of(event: &'a CallEvent) -> Self {
+        if let CallEvent::Request(leg, request) = event {
+            Self::Request(*leg, request)
+        } else if let CallEvent::Response(leg, kind, response) = event {
+            Self::Response(*leg, *kind, response)
+        } else {
+            Self::Other(event)
+        }
+    }
+
+    pub(super) fn to_event(self) -> CallEvent {
+        match self {
+            Self::Request(leg, request) => CallEvent::Request(leg, request.clone()),
+            Self::Response(leg, kind, response) => CallEvent::Response(leg, kind, response.clone()),
+            Self::Other(event) => event.clone(),
+        }
+    }
+
+    pub(super) fn bye(self) -> Option<&'a Message> {
+        let Self::Request(_, request) = self else { return None };
+        Some(&request.message).filter(|message| *message.method() == Method::Bye)
+    }
+
+    /// Returns whether both events would cause the same proposal, as a retransmission does.
+    fn is_duplicate_of(self, other: Trigger<'_>) -> bool {
+        use CallEvent as E;
+        match (self, other) {
+            (Self::Request(leg, one), Trigger::Request(other_leg, other)) => {
+                let one = one.message.cseq();
+                let other = other.message.cseq();
+                (leg, one.number, one.method) == (other_leg, other.number, other.method)
+            }
+            (Self::Response(leg, kind, one), Trigger::Response(other_leg, other_kind, other)) => {
+                let is_final = one.status() >= Some(200);
+                (leg, kind, one.status(), one.to().tag)
+                    == (other_leg, other_kind, other.status(), other.to().tag)
+                    && (is_final || one == other)
+            }
+            (Self::Other(one), Trigger::Other(other)) => match (one, other) {
+                (E::Silent(one), E::Silent(other)) | (E::Fetched(one, _), E::Fetched(other, _)) => {
+                    one == other
+                }
+                (E::AckMissing(leg, key), E::AckMissing(other_leg, other)) => {
+                    (leg, key) == (other_leg, other)
+                }
+                (E::OfferLost(one, ..), E::OfferLost(other, ..))
+                | (E::Seen(one, _), E::Seen(other, _)) => one == other,
+                (E::Digit(_), _) => false,
+                _ => discriminant(one) == discriminant(other),
+            },
+            (Self::Request(..) | Self::Response(..) | Self::Other(_), _) => false,
+        }
     }
 }
 
@@ -392,8 +427,7 @@ pub(super) struct Agenda {
 #[derive(Debug)]
 pub(super) struct Proposal {
     pub(super) command: CallCommand,
-    /// The event that caused the proposal, acted on after the commit.
-    pub(super) trigger: Option<CallEvent>,
+    pub(super) then: Then,
     /// When to retry the proposal, if its outcome is unknown.
     pub(super) retry_at: Option<Millis>,
     pub(super) retries: u32,
@@ -425,11 +459,20 @@ impl Agenda {
         out: &'a Outbox,
         call: CallId,
     ) -> impl Iterator<Item = (LegId, &'a ReceivedRequest)> {
-        let deciding = self.proposal.iter().flat_map(|proposal| &proposal.trigger);
-        deciding.chain(out.waiting.get(&call)).filter_map(|event| {
-            let CallEvent::Request(leg, request) = event else { return None };
-            event.bye().map(|_| (*leg, request))
+        self.queued(out, call).filter_map(|event| {
+            let Trigger::Request(leg, request) = event else { return None };
+            event.bye().map(|_| (leg, request))
         })
+    }
+
+    /// Returns the events of a call that wait for their commit or behind one, oldest first.
+    pub(super) fn queued<'a>(
+        &'a self,
+        out: &'a Outbox,
+        call: CallId,
+    ) -> impl Iterator<Item = Trigger<'a>> {
+        let deciding = self.proposal.as_ref().and_then(|proposal| proposal.then.trigger());
+        deciding.into_iter().chain(out.waiting.get(&call).map(Trigger::of))
     }
 }
 
@@ -635,9 +678,8 @@ impl<'a> Scope<'a> {
 
     /// Returns whether a provisional response to an INVITE waits for a commit or behind one.
     pub(super) fn has_queued_provisional(&self) -> bool {
-        let deciding = self.agenda.proposal.iter().flat_map(|proposal| &proposal.trigger);
-        deciding.chain(self.out.waiting.get(&self.record.call)).any(|event| {
-            matches!(event, CallEvent::Response(_, RequestKind::Invite, response) if response.status() < Some(200))
+        self.agenda.queued(self.out, self.record.call).any(|event| {
+            matches!(event, Trigger::Response(_, RequestKind::Invite, response) if response.status() < Some(200))
         })
     }
 
@@ -645,14 +687,13 @@ impl<'a> Scope<'a> {
     pub(super) fn park(&mut self) {
         let call = self.record.call;
         while let Some(event) = self.out.events.pop_front() {
-            let Outbox { waiting, queries, .. } = &mut *self.out;
-            let deciding = self.agenda.proposal.iter().flat_map(|proposal| &proposal.trigger);
-            let mut known =
-                deciding.chain(waiting.get(&call)).chain(queries.get(&call).map(|query| &query.1));
-            if known.any(|other| other.is_duplicate_of(&event)) {
+            let querying = self.out.queries.get(&call).map(|query| Trigger::of(&query.1));
+            let mut known = self.agenda.queued(self.out, call).chain(querying);
+            if known.any(|other| other.is_duplicate_of(Trigger::of(&event))) {
                 continue;
             }
             drop(known);
+            let waiting = &mut self.out.waiting;
             // A caller that fills the queue must not delay the answers that it has to pay for.
             let is_first_answer = event.answered_leg().is_some_and(|leg| {
                 waiting.get(&call).all(|other| other.answered_leg() != Some(leg))
@@ -752,12 +793,12 @@ impl<'a> Scope<'a> {
         Some(renewed)
     }
 
-    /// Proposes a change, with the ports and the signature that it needs. `trigger` is returned with
-    /// the commit.
-    pub(super) fn propose(&mut self, mut change: CallChange, trigger: Option<CallEvent>) {
+    /// Proposes a change, with the ports and the signature that it needs. `then` follows its
+    /// commit.
+    pub(super) fn propose(&mut self, mut change: CallChange, then: Then) {
         self.renew_signature(&mut change);
         let media = self.media_after(&change);
-        self.propose_with(change, media, trigger);
+        self.propose_with(change, media, then);
     }
 
     /// Returns whether a leg could not be moved, and its peer's BYE would go to a dead address.
@@ -772,26 +813,25 @@ impl<'a> Scope<'a> {
         &mut self,
         change: CallChange,
         media: Option<CallMedia>,
-        trigger: Option<CallEvent>,
+        then: Then,
     ) {
         debug_assert!(self.agenda.proposal.is_none(), "a call has one proposal in flight");
         let record = self.record;
         let observed = self.agenda.attempts.as_slice();
         let is_new = record.is_dialing() && *record.attempts != *observed;
+        let trigger = then.trigger();
         let arrived = if matches!(change, CallChange::Admit(_)) {
             Some(self.agenda.caller_wait.since)
-        } else if let (CallChange::Surplus(_), Some(CallEvent::Response(.., answer))) =
-            (&change, &trigger)
-        {
-            answer.arrived()
+        } else if let Then::ReleaseSurplus { response, .. } = &then {
+            response.arrived()
         } else {
-            let bye = trigger.as_ref().and_then(CallEvent::bye);
+            let bye = trigger.and_then(Trigger::bye);
             bye.and_then(|bye| self.agenda.bye_counts_from(bye))
         };
         // The limit bounds the error if the first node's clock was wrong.
         let waited_ms = arrived.map_or(0, |at| self.now.since(at).min(limits::TOMBSTONE_MS));
         let arrived = Millis(self.now.0.saturating_sub(waited_ms));
-        let closing = closing::of(self, &change, trigger.as_ref(), arrived);
+        let closing = closing::of(self, &change, trigger, arrived);
         let media = media.or_else(|| closing::media(record, closing));
         let lacks_ports = media.as_ref().is_some_and(CallMedia::lacks_ports);
         let relay = self.env.media.as_ref().filter(|_| lacks_ports);
@@ -807,13 +847,13 @@ impl<'a> Scope<'a> {
             ports: relay.map(|relay| relay.ports.clone()),
             closing,
         };
-        let is_prompted = matches!(trigger, Some(CallEvent::Response(..) | CallEvent::Digit(_)));
+        let is_prompted = matches!(then, Then::Renumber { .. } | Then::SendDigit { .. });
         if !metering::is_own_work(&command.change, is_prompted) {
             self.agenda.meter.charge(self.env, self.users, self.now, record, &command.change);
         }
         self.out.outputs.push_back(Output::Propose(command.clone()));
         self.agenda.proposal =
-            Some(Box::new(Proposal { command, trigger, retry_at: None, retries: 0 }));
+            Some(Box::new(Proposal { command, then, retry_at: None, retries: 0 }));
     }
 }
 

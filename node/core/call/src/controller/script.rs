@@ -21,7 +21,7 @@ use serde::{Deserialize, Serialize};
 
 use super::bridge::Bridge;
 use super::liveness::Liveness;
-use super::scope::{CallEvent, Scope};
+use super::scope::{CallEvent, DialReason, Scope, Then};
 use super::script_audio::AudioWatch;
 use super::{dialer, hangup, relay};
 use crate::{DropReason, Event, Output};
@@ -136,12 +136,16 @@ impl Interpreter {
                 }
                 return false;
             }
-            ScriptStep::Paused(_) if is_due => propose(cx, ScriptChange::Resumed, None),
+            ScriptStep::Paused(_) if is_due => propose(cx, ScriptChange::Resumed, Then::Nothing),
             ScriptStep::Connected { .. } if is_due => {
                 let by = HangupBy::Timer;
                 let cause = EndReason::TimeLimit.cause(200);
                 match script.outlasts_party() {
-                    true => propose(cx, ScriptChange::Dropped { by, cause }, None),
+                    true => propose(
+                        cx,
+                        ScriptChange::Dropped { by, cause },
+                        Then::DropParty { bye: None },
+                    ),
                     false => hangup::end(cx, liveness, by, cause, None),
                 }
             }
@@ -207,7 +211,7 @@ impl Interpreter {
         } else if record.spare_targets() == 0 {
             skip(cx, &dialer::too_many_targets());
         } else {
-            dialer::dial(cx, party, None);
+            dialer::dial(cx, party, DialReason::Script);
         }
     }
 }
@@ -217,8 +221,8 @@ pub(super) const fn uses_audio(script: &Script) -> bool {
     script.audio.is_some() || script.step.audio_since().is_some()
 }
 
-fn propose(cx: &mut Scope<'_>, change: ScriptChange, trigger: Option<CallEvent>) {
-    cx.propose(CallChange::Script(Box::new(change)), trigger);
+fn propose(cx: &mut Scope<'_>, change: ScriptChange, then: Then) {
+    cx.propose(CallChange::Script(Box::new(change)), then);
 }
 
 /// Proposes the result of a request, unless the script no longer waits for it.
@@ -232,7 +236,7 @@ pub(super) fn on_fetched(cx: &mut Scope<'_>, number: u16, result: Result<Documen
     if cx.is_finished() {
         // No verb can run any more. The commit keeps a successor from repeating the request.
         let change = CallChange::Script(Box::new(ScriptChange::Fetched(Ok(Document::default()))));
-        return cx.propose_with(change, None, None);
+        return cx.propose_with(change, None, Then::Nothing);
     }
     if cx.record.cancel.is_some() {
         return;
@@ -241,19 +245,20 @@ pub(super) fn on_fetched(cx: &mut Scope<'_>, number: u16, result: Result<Documen
         Some(rejection) => Err(rejection.to_string()),
         None => Ok(document),
     });
-    propose(cx, ScriptChange::Fetched(checked.map_err(|why| Script::failure_of(&why))), None);
+    let change = ScriptChange::Fetched(checked.map_err(|why| Script::failure_of(&why)));
+    propose(cx, change, Then::Nothing);
 }
 
 /// Proposes that the party that was to be dialed next is skipped.
 pub(super) fn skip(cx: &mut Scope<'_>, why: &Cause) {
     let Some((party, _)) = cx.record.script().and_then(Script::next_party) else { return };
     let cause = EndReason::NotDialed.cause_with(why.status, format!("{}: {}", party.to, why.text));
-    propose(cx, ScriptChange::Skipped(Script::bounded(&cause)), None);
+    propose(cx, ScriptChange::Skipped(Script::bounded(&cause)), Then::DialGathered);
 }
 
 /// Proposes that the current verb fails, because the audio that it needs cannot be set up.
 pub(super) fn fail_audio(cx: &mut Scope<'_>, cause: &Cause) {
-    propose(cx, ScriptChange::AudioFailed(Script::bounded(cause)), None);
+    propose(cx, ScriptChange::AudioFailed(Script::bounded(cause)), Then::Nothing);
 }
 
 /// Reports the failure in a committed change, if it has one.
@@ -359,7 +364,8 @@ pub(super) fn on_gone(
     }
     liveness.stop_verifying(side);
     let reason = if side == Side::Caller { EndReason::CallerGone } else { EndReason::CalleeGone };
-    propose(cx, ScriptChange::Dropped { by: HangupBy::Switch, cause: reason.cause(status) }, None);
+    let change = ScriptChange::Dropped { by: HangupBy::Switch, cause: reason.cause(status) };
+    propose(cx, change, Then::DropParty { bye: None });
     true
 }
 
@@ -378,9 +384,9 @@ pub(super) fn on_bye(
             Side::Callee => (HangupBy::Callee, EndReason::CalleeHangup),
         };
         let change = ScriptChange::Dropped { by, cause: reason.cause(200) };
-        propose(cx, change, Some(CallEvent::Request(leg, bye)));
+        propose(cx, change, Then::DropParty { bye: Some((leg, bye)) });
     } else if let Some(ack) = bridge.lazy_change(record) {
-        cx.propose(ack, None);
+        cx.propose(ack, Then::Confirm { ack: None });
         cx.push(CallEvent::Request(leg, bye));
     } else if record.phase == Phase::Answered && !bye.flow.transport.is_reliable() {
         // The caller's ACK is about to arrive, and the BYE is retransmitted.
@@ -396,7 +402,8 @@ fn displace(cx: &mut Scope<'_>) -> bool {
     let record = cx.record;
     if record.droppable_party().is_some() {
         let cause = EndReason::Displaced.cause(200);
-        propose(cx, ScriptChange::Dropped { by: HangupBy::Switch, cause }, None);
+        let change = ScriptChange::Dropped { by: HangupBy::Switch, cause };
+        propose(cx, change, Then::DropParty { bye: None });
         return true;
     }
     // An API call that is being dialed has no anchor yet.

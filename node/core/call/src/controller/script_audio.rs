@@ -14,7 +14,7 @@ use holdline_sip::message::{Message, Method};
 use serde::{Deserialize, Serialize};
 
 use super::media;
-use super::scope::Scope;
+use super::scope::{Scope, Then};
 use crate::Event;
 
 /// The rate at which a call commits the relay's events. Beyond it, they share a commit.
@@ -86,7 +86,7 @@ impl AudioWatch {
             (!is_allowed).then_some(cx.now + RATE_INTERVAL)
         });
         if self.wake_at.is_none() {
-            cx.propose(CallChange::Script(Box::new(change)), None);
+            cx.propose(CallChange::Script(Box::new(change)), Then::Nothing);
         }
         self.wake_at.is_none()
     }

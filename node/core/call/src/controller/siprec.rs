@@ -23,7 +23,7 @@ use holdline_routing::{CallOutcome, InviteOutcome, Selector};
 use holdline_sdp::{Negotiator, RECORDED_LABELS, SdpError, is_reachable};
 use holdline_sip::message::{Identity, Message, Method, ReceivedRequest};
 
-use super::scope::{CallEvent, NO_DIALOG, OVERLAPPING, Scope, TOO_MANY};
+use super::scope::{CallEvent, NO_DIALOG, OVERLAPPING, RecorderStep, Scope, TOO_MANY, Then};
 use crate::environment::Environment;
 use crate::media::bad_media;
 use crate::rs_metadata::snapshot;
@@ -171,11 +171,16 @@ fn open_if_due(
     };
     if choose_target(cx, &mut session, last).is_none() {
         session.leg.state = LegState::Closed;
-        close(cx, session, failed("the recorder's trunk is disabled or has no address"), None);
+        close(
+            cx,
+            session,
+            failed("the recorder's trunk is disabled or has no address"),
+            RecorderStep::Nothing,
+        );
         return true;
     }
     let media = offer(cx, &session);
-    cx.propose_with(CallChange::Siprec(Box::new(session)), media, None);
+    propose(cx, session, media, RecorderStep::Nothing);
     true
 }
 
@@ -300,9 +305,9 @@ fn supervise(cx: &mut Scope<'_>, session: &RecorderSession) -> bool {
     } else if !is_reachable(record, id) {
         failed("the recorder did not accept both streams at a permitted address")
     } else {
-        return update_parties(cx, session) || keep_alive(cx, session, flow);
+        return update_parties(cx, session) || keep_alive(cx, session);
     };
-    close(cx, next, setback, None);
+    close(cx, next, setback, RecorderStep::Nothing);
     true
 }
 
@@ -336,14 +341,14 @@ fn update_parties(cx: &mut Scope<'_>, session: &RecorderSession) -> bool {
     let has_changed = next.parties != session.parties;
     if has_changed {
         plan_update(&mut next);
-        cx.propose_with(CallChange::Siprec(Box::new(next)), None, None);
+        propose(cx, next, None, RecorderStep::Nothing);
     }
     has_changed
 }
 
 /// Proposes the CSeq number of an OPTIONS that is due. Returns whether it did. A successor does not repeat
 /// that request.
-fn keep_alive(cx: &mut Scope<'_>, session: &RecorderSession, flow: Flow) -> bool {
+fn keep_alive(cx: &mut Scope<'_>, session: &RecorderSession) -> bool {
     if keepalive_at(session).is_none_or(|at| at > cx.now) {
         return false;
     }
@@ -351,7 +356,7 @@ fn keep_alive(cx: &mut Scope<'_>, session: &RecorderSession, flow: Flow) -> bool
     if let Some(dialog) = next.leg.dialog.as_mut() {
         dialog.local_cseq = dialog.local_cseq.saturating_add(1);
     }
-    cx.propose_with(CallChange::Siprec(Box::new(next)), None, Some(CallEvent::Probe(flow)));
+    propose(cx, next, None, RecorderStep::Probe);
     true
 }
 
@@ -367,7 +372,7 @@ fn close(
     cx: &mut Scope<'_>,
     mut session: RecorderSession,
     setback: Option<Setback>,
-    trigger: Option<CallEvent>,
+    step: RecorderStep,
 ) {
     let id = session.leg.id;
     if cx.now.since(session.opened_at) >= STABLE_AFTER_MS && session.leg.dialog.is_some() {
@@ -384,7 +389,16 @@ fn close(
         media.negotiations.retain(|state| state.dialog.leg != id);
         media
     });
-    cx.propose_with(CallChange::Siprec(Box::new(session)), media, trigger);
+    propose(cx, session, media, step);
+}
+
+fn propose(
+    cx: &mut Scope<'_>,
+    session: RecorderSession,
+    media: Option<CallMedia>,
+    step: RecorderStep,
+) {
+    cx.propose_with(CallChange::Siprec(Box::new(session)), media, Then::Recorder(step));
 }
 
 /// Returns the call's media after a step of a session's negotiation.
@@ -403,15 +417,18 @@ fn open_session(record: &CallRecord, id: LegId) -> Option<&RecorderSession> {
 }
 
 /// Acts on the committed change of a session, or on the end of the call.
-pub(super) fn committed(cx: &mut Scope<'_>, trigger: Option<CallEvent>) {
+pub(super) fn committed(cx: &mut Scope<'_>, step: RecorderStep) {
     let record = cx.record;
     let mut is_answered = false;
-    let is_probe = matches!(trigger, Some(CallEvent::Probe(_)));
-    if let Some(CallEvent::Response(id, RequestKind::Invite, response)) = &trigger {
-        is_answered = status_of(response) < 300;
-        acknowledge(cx, *id, response);
-    } else if let Some(CallEvent::Request(id, request)) = trigger {
-        confirm(cx, id, request);
+    let mut is_probe = false;
+    match step {
+        RecorderStep::Nothing => {}
+        RecorderStep::Probe => is_probe = true,
+        RecorderStep::Ack { leg, response } => {
+            is_answered = status_of(&response) < 300;
+            acknowledge(cx, leg, &response);
+        }
+        RecorderStep::Confirm { leg, request } => confirm(cx, leg, request),
     }
     for session in record.recorder_sessions().iter().filter(|session| session.step == record.step) {
         let has_failed = matches!(session.setback, Some(Setback::Failed(_)));
@@ -517,14 +534,14 @@ pub(super) fn work_on_response(
         return;
     };
     let mut next = RecorderSession { update: None, ..session.clone() };
-    let trigger = Some(CallEvent::Response(id, kind, response.clone()));
+    let ack = RecorderStep::Ack { leg: id, response: response.clone() };
     match (kind == RequestKind::Invite, status) {
         (true, ..300) => {
             next.leg.state = LegState::Connected;
             next.leg.dialog = cx.view(id).outbound_dialog(&response, cx.env.hosts()).map(Box::new);
             let answer = Sdp::in_message(response.bytes());
             let media = negotiated(record, id, |ours| ours.accept(Carrier::Invite, &answer));
-            cx.propose_with(CallChange::Siprec(Box::new(next)), media, trigger);
+            propose(cx, next, media, ack);
         }
         (true, _) => {
             let target = &session.target;
@@ -535,13 +552,13 @@ pub(super) fn work_on_response(
             let challenged = field.filter(|_| invites < MAX_CHALLENGED).map(Setback::Challenged);
             let rejected = || failed(&format!("the recorder rejected the session with {status}"));
             next.leg.state = LegState::Closed;
-            close(cx, next, challenged.or_else(rejected), trigger);
+            close(cx, next, challenged.or_else(rejected), ack);
         }
-        (false, ..300) => cx.propose_with(CallChange::Siprec(Box::new(next)), None, None),
+        (false, ..300) => propose(cx, next, None, RecorderStep::Nothing),
         // A recorder that takes no UPDATE gets the new parties in the INVITE of another session.
         (false, _) => {
             next.release();
-            close(cx, next, None, None);
+            close(cx, next, None, RecorderStep::Nothing);
         }
     }
 }
@@ -586,7 +603,7 @@ pub(super) fn on_lost(cx: &mut Scope<'_>, id: LegId) {
     if let Some(session) = open_session(cx.record, id) {
         let mut next = session.clone();
         next.release();
-        close(cx, next, silence(session), None);
+        close(cx, next, silence(session), RecorderStep::Nothing);
     }
 }
 
@@ -630,7 +647,7 @@ pub(super) fn work_on_request(cx: &mut Scope<'_>, id: LegId, request: ReceivedRe
             let setback = failed("the recorder hung up").filter(|_| !is_paused);
             let mut next = session.clone();
             next.leg.state = LegState::Closed;
-            close(cx, next, setback, Some(CallEvent::Request(id, request)));
+            close(cx, next, setback, RecorderStep::Confirm { leg: id, request });
         }
         (_, None) => cx.out.reject(&request, NO_DIALOG),
         (_, Some(session)) if session.served == Some(cseq) => confirm(cx, id, request),
@@ -674,8 +691,7 @@ fn refresh(cx: &mut Scope<'_>, session: &RecorderSession, request: ReceivedReque
     if String::from_utf8_lossy(message.body()).contains("requestsnapshot") {
         plan_update(&mut next);
     }
-    let trigger = CallEvent::Request(id, request);
-    cx.propose_with(CallChange::Siprec(Box::new(next)), media, Some(trigger));
+    propose(cx, next, media, RecorderStep::Confirm { leg: id, request });
 }
 
 /// Proposes the answer in the ACK of a re-INVITE that had no offer.
@@ -691,7 +707,7 @@ fn accept_answer(cx: &mut Scope<'_>, session: &RecorderSession, ack: &Message) {
         });
     let media = negotiated(record, id, |ours| ours.accept(carrier, &answer));
     if is_awaited && !answer.is_empty() && media.is_some() {
-        cx.propose_with(CallChange::Siprec(Box::new(session.clone())), media, None);
+        propose(cx, session.clone(), media, RecorderStep::Nothing);
     }
 }
 

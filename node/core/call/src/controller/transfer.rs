@@ -32,7 +32,7 @@ use serde::{Deserialize, Serialize};
 use super::bridge::Bridge;
 use super::liveness::Liveness;
 use super::relay::{self, Relay};
-use super::scope::{CallEvent, NO_DIALOG, Referred, Scope, TOO_MANY};
+use super::scope::{CallEvent, DialReason, NO_DIALOG, Referred, Scope, TOO_MANY, Then};
 use super::{dialer, hangup, relocation};
 use crate::rejection::Rejection;
 use crate::replaces::{self, DialogLookup as _};
@@ -105,7 +105,7 @@ impl Transfers {
         let timeout_ms = cx.env.options.timers.transaction_timeout_ms();
         match link::accept(record, &request, cx.now.plus_ms(timeout_ms)) {
             Some(link) => {
-                cx.propose(CallChange::Link(Box::new(link)), None);
+                cx.propose(CallChange::Link(Box::new(link)), Then::StartLink);
                 cx.push(CallEvent::Link(request));
             }
             None => respond_to_link(cx, &request, None),
@@ -136,7 +136,7 @@ impl Transfers {
             let status = progress(record, referral);
             if status > referral.notified && self.notify_at.is_none() && !is_busy(cx, leg) {
                 let notice = Notice { request: cx.next_request(leg), status };
-                cx.propose(CallChange::Notify(notice), None);
+                cx.propose(CallChange::Notify(notice), Then::SendNotify(leg));
                 return true;
             }
         }
@@ -167,7 +167,7 @@ fn confirm_before(cx: &mut Scope<'_>, bridge: &Bridge, event: CallEvent) {
     let Some(change) = bridge.lazy_change(cx.record) else {
         return cx.out.dropped(DropReason::Waiting);
     };
-    cx.propose(change, None);
+    cx.propose(change, Then::Confirm { ack: None });
     cx.push(event);
 }
 
@@ -306,7 +306,7 @@ pub(super) fn on_routed(
             return cx.out.dropped(DropReason::Waiting);
         }
         Ok(party) if record.spare_targets() > 0 => {
-            return dialer::dial(cx, party, Some(CallEvent::Request(leg, request)));
+            return dialer::dial(cx, party, DialReason::Refer { leg, request });
         }
         Ok(_) => {
             report(
@@ -378,7 +378,7 @@ pub(super) fn on_notified(cx: &mut Scope<'_>, leg: LegId, cseq: u32, status: u16
     let notice =
         cx.record.referral().and_then(|referral| referral.notice).filter(|_| !cx.is_finished());
     if notice.is_some_and(|notice| (notice.request.to, notice.request.cseq) == (leg, cseq)) {
-        cx.propose(CallChange::Notified(status), None);
+        cx.propose(CallChange::Notified(status), Then::ReleaseTransferor);
     }
 }
 

@@ -17,7 +17,7 @@ use holdline_sip::message::{Builder, HeaderName, Message, Method, ReceivedReques
 use super::answer::check_own_answer;
 use super::reinvite::{self, GLARE};
 use super::relay;
-use super::scope::{CallEvent, NO_DIALOG, OVERLAPPING, Scope, TOO_MANY};
+use super::scope::{NO_DIALOG, OVERLAPPING, Scope, TOO_MANY, Then};
 use crate::media::bad_media;
 use crate::rejection::Rejection;
 use crate::{DropReason, RejectReason};
@@ -84,16 +84,21 @@ pub(super) fn on_request(
     let response = success(message, &sdp).ok_or(NO_DIALOG)?;
     let ([target, _], session_by) = relay::refreshed(cx, exchange, request, &response);
     let targets = [target, None];
-    let change = if is_invite {
+    let request = request.clone();
+    if is_invite {
         let reinvite =
             Reinviting { exchange, flow: request.flow, request: message.bytes().clone() };
         let response = response.bytes().clone();
+        let then = Then::AcceptReinvite { leg: from, request, content: response.clone() };
         let change = Reinvited { reinvite, status: 200, response, targets, session_by };
-        CallChange::Reinvited(Box::new(change))
+        cx.propose(CallChange::Reinvited(Box::new(change)), then);
     } else {
-        CallChange::Updated(Box::new(Updated { exchange, targets, sdp: [offer, sdp], session_by }))
-    };
-    cx.propose(change, Some(CallEvent::Request(from, request.clone())));
+        let change = Updated { exchange, targets, sdp: [offer, sdp], session_by };
+        cx.propose(
+            CallChange::Updated(Box::new(change)),
+            Then::AcceptUpdate { leg: from, request },
+        );
+    }
     Ok(())
 }
 

@@ -10,7 +10,7 @@ use holdline_model::{CallChange, CallRecord, LegId, Millis, Target, Woken};
 use holdline_routing::secured;
 use serde::{Deserialize, Serialize};
 
-use super::scope::{CallEvent, Scope};
+use super::scope::{CallEvent, Scope, Then};
 use crate::{CallPush, Event, Output};
 
 /// How often the bindings are read while a call waits.
@@ -96,7 +96,8 @@ impl Waker {
         cx.out.event(Event::PushWaitEnded { outcome });
         match target {
             Some(Target { flow, uri, routes, .. }) => {
-                cx.propose(CallChange::Woken(Box::new(Woken { attempt, flow, uri, routes })), None);
+                let change = CallChange::Woken(Box::new(Woken { attempt, flow, uri, routes }));
+                cx.propose(change, Then::StartTarget(attempt));
             }
             None => cx.push(CallEvent::Silent(attempt)),
         }

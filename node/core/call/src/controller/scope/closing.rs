@@ -8,7 +8,7 @@ use holdline_model::{
 };
 use holdline_sip::message::{Message, Method};
 
-use super::{CallEvent, Scope};
+use super::{CallEvent, Scope, Trigger};
 use crate::gaps::{Hangup, Notice};
 use crate::negotiate::Negotiations;
 
@@ -34,7 +34,7 @@ pub(in crate::controller) fn note_alive(cx: &mut Scope<'_>, leg: LegId, message:
 pub(super) fn of(
     cx: &Scope<'_>,
     change: &CallChange,
-    trigger: Option<&CallEvent>,
+    trigger: Option<Trigger<'_>>,
     arrived: Millis,
 ) -> Closing {
     let is_end = matches!(change, CallChange::End(_));
@@ -63,40 +63,42 @@ pub(super) fn media(record: &CallRecord, closing: Closing) -> Option<CallMedia> 
 
 /// Returns when a party may have hung up at the earliest, if a gap may have hidden that. Whatever ends the
 /// call now, the BYE of either end may still be waiting for its retransmission.
-fn priced_until(cx: &Scope<'_>, trigger: Option<&CallEvent>, arrived: Millis) -> Option<Millis> {
+fn priced_until(cx: &Scope<'_>, trigger: Option<Trigger<'_>>, arrived: Millis) -> Option<Millis> {
     // Otherwise a caller could earn the estimate by withholding its ACK.
-    if matches!(trigger, Some(CallEvent::AckMissing(..))) {
+    if matches!(trigger, Some(Trigger::Other(CallEvent::AckMissing(..)))) {
         return None;
     }
     let ends = cx.record.ends.into_iter().flatten();
     let earliest = ends.filter_map(|leg| earliest_hangup(cx, leg, trigger, arrived)).min()?;
     // A party that hangs up has used the call for as long as it was there.
-    let Some(CallEvent::Request(from, _) | CallEvent::Gone(from, 481)) = trigger else {
+    let Some(Trigger::Request(from, _) | Trigger::Other(&CallEvent::Gone(from, 481))) = trigger
+    else {
         return Some(earliest);
     };
-    Some(cx.state(*from).map_or(earliest, |state| earliest.max(state.peer.alive_at)))
+    Some(cx.state(from).map_or(earliest, |state| earliest.max(state.peer.alive_at)))
 }
 
 /// Returns whether a party that has lost its dialog may have sent a BYE that a gap has hidden.
 pub(in crate::controller) fn may_have_hung_up(cx: &Scope<'_>, leg: LegId) -> bool {
-    earliest_hangup(cx, leg, Some(&CallEvent::Gone(leg, 481)), cx.now).is_some()
+    earliest_hangup(cx, leg, Some(Trigger::Other(&CallEvent::Gone(leg, 481))), cx.now).is_some()
 }
 
 fn earliest_hangup(
     cx: &Scope<'_>,
     id: LegId,
-    trigger: Option<&CallEvent>,
+    trigger: Option<Trigger<'_>>,
     arrived: Millis,
 ) -> Option<Millis> {
     let leg = cx.record.leg(id)?;
     let path = leg.path()?;
     let (transport, local) = match trigger {
-        Some(event @ CallEvent::Request(from, bye)) if *from == id && event.bye().is_some() => {
+        Some(event @ Trigger::Request(from, bye)) if from == id && event.bye().is_some() => {
             (bye.flow.transport, bye.flow.local)
         }
         Some(_) | None => (path.flow.transport, path.contact),
     };
-    let notice = if matches!(trigger, Some(CallEvent::Gone(from, 481)) if *from == id) {
+    let notice = if matches!(trigger, Some(Trigger::Other(CallEvent::Gone(from, 481))) if *from == id)
+    {
         Notice::NoDialog
     } else if transport.is_reliable() {
         Notice::Stream
