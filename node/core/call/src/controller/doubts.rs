@@ -16,8 +16,8 @@ use holdline_model::{CallChange, Controller, Flow, LegId, LocalRequest, Millis, 
 use holdline_sip::message::{HeaderName, Message, Method};
 use serde::{Deserialize, Serialize};
 
-use super::scope::{CallEvent, Scope, Then, closing};
-use super::{liveness, reinvite, relocation, rescue};
+use super::scope::{CallEvent, Scope, Then, closing, relocation};
+use super::{liveness, reinvite, rescue};
 use crate::listing::peer_of;
 use crate::peers::PeerHealth;
 

@@ -28,10 +28,11 @@ use super::orders::{self, Orders};
 use super::recording::RecordingWatch;
 use super::reinvite::{self, Reinvites};
 use super::relay::{self, Relay};
-use super::relocation;
 use super::relocator::{self, Relocator};
 use super::rescue;
-use super::scope::{CallEvent, CallLeg, NO_DIALOG, OVERLAPPING, Proposal, Scope, is_bridging};
+use super::scope::{
+    CallEvent, CallLeg, NO_DIALOG, OVERLAPPING, Proposal, Scope, is_bridging, relocation,
+};
 use super::scope::{DialReason, RecorderStep, Then, Trigger, closing};
 use super::script::{self, Interpreter};
 use super::script_audio;

@@ -24,8 +24,8 @@ use serde::{Deserialize, Serialize};
 
 use super::handlers::Handlers;
 use super::liveness::{ProbeTerms, connections};
-use super::metering::CallSource;
 use super::relay::RejectedRequests;
+use super::scope::metering::CallSource;
 use super::scope::{Agenda, CallLeg, Ctx, Outbox};
 use super::{Call, CallInput, budget, inherited_legs, join};
 use crate::capacity::CapacityGuard;

@@ -36,8 +36,8 @@ use holdline_sip::header::session_timer::refresh_fields;
 use holdline_sip::message::{Message, Method};
 use serde::{Deserialize, Serialize};
 
-use super::scope::{CallEvent, Scope, Then};
-use super::{dialer, own_response, relocation};
+use super::scope::{CallEvent, Scope, Then, relocation};
+use super::{dialer, own_response};
 use crate::media::has_ports;
 use crate::session_timer;
 

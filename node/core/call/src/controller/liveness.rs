@@ -37,8 +37,8 @@ use holdline_sip::header::session_timer::refresh_fields;
 use holdline_sip::message::{Address, HeaderName, Message, Method, Uri};
 use serde::{Deserialize, Serialize};
 
-use super::scope::{CallEvent, Scope, Then};
-use super::{join, relocation};
+use super::join;
+use super::scope::{CallEvent, Scope, Then, relocation};
 use crate::environment::Environment;
 use crate::media::lacks_relay;
 use crate::session_timer;

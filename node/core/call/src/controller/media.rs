@@ -14,8 +14,8 @@ use holdline_sdp::{
 use holdline_sip::message::{HeaderName, Message, Method, ReceivedRequest};
 
 use super::liveness::Liveness;
-use super::scope::{Scope, TOO_MANY, Then};
-use super::{hangup, join, relocation};
+use super::scope::{Scope, TOO_MANY, Then, relocation};
+use super::{hangup, join};
 use crate::media::{
     bad_media, check_recordable, has_ports, lacks_relay, reason_phrase, return_to_former, successor,
 };

@@ -5,7 +5,7 @@
 //! proposal names what follows its commit ([`Then`]). The decisions are made by one handler per concern,
 //! which `handlers` dispatches to:
 //!
-//! | handler | decides |
+//! | module | subject |
 //! |---|---|
 //! | `dialer` | which targets of a party are tried, and when dialing has failed |
 //! | `fallback` | when a call whose targets are unavailable is forwarded by its number |
@@ -29,8 +29,8 @@
 //! | `doubts` | whether a party that has fallen silent is dead |
 //! | `rescue` | when another server takes the place of a dead callee |
 //! | `budget` | when more money is reserved, and when the call ends for lack of it |
-//! | `metering` | which tenant a commit counts toward, and whether its quota allows a change |
 //! | `hangup` | how the call ends |
+//! | `scope` | what every handler works with |
 //!
 //! An established call that has nothing to do is kept as an [`IdleCall`]. All state of the handlers
 //! therefore derives its encoding.
@@ -44,7 +44,6 @@ mod announcement;
 mod answer;
 mod bridge;
 mod budget;
-mod caller_wait;
 mod copies;
 mod dialer;
 mod doubts;
@@ -57,14 +56,12 @@ mod join;
 mod liveness;
 mod matching;
 mod media;
-mod metering;
 mod offers;
 mod orders;
 mod own_response;
 mod recording;
 mod reinvite;
 mod relay;
-mod relocation;
 mod relocator;
 mod rescue;
 mod scope;
@@ -78,7 +75,6 @@ mod trunk_outcome;
 mod vacancy;
 mod waker;
 
-use caller_wait::CallerWait;
 use holdline_leg::reply::ErrorResponse;
 use holdline_leg::{Leg, LegView, RequestKind, Served};
 use holdline_model::limit::{LimitReason, LimitRejection};
@@ -89,6 +85,7 @@ use holdline_model::{
     Fail, Flow, HangupBy, LegId, LegState, Millis, Phase, Rejection, Reply, Step, limits, mutant,
 };
 use holdline_sip::message::{Message, Method, ParseError, ReceivedRequest};
+use scope::caller_wait::CallerWait;
 
 use crate::capacity::CapacityGuard;
 use crate::event::rejected_record;
@@ -97,9 +94,9 @@ use crate::{DropReason, Event, Output, Query, RejectReason, Undecided};
 pub(crate) use dialer::{Redirected, is_redirection, is_superseded, rejection_of};
 use handlers::{Commit, Handlers};
 pub(crate) use idle::{IdleCall, SettledCall, has_nothing_to_resend};
-use metering::CallSource;
 pub(crate) use orders::{over_quota, too_many_orders};
 pub(crate) use scope::PendingOrder;
+use scope::metering::CallSource;
 use scope::{Agenda, CallLeg, Scope, Then, Trigger};
 pub(crate) use scope::{CallEvent, Ctx, NO_DIALOG, Outbox, Referred, Unreached};
 pub(crate) use standalone::{DIALOG_INFO, Standalone, StandaloneInput};

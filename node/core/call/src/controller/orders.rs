@@ -20,8 +20,8 @@ use holdline_sip::message::Method;
 use serde::{Deserialize, Serialize};
 
 use super::bridge::Bridge;
-use super::scope::{CallLeg, DialReason, PendingOrder, Scope, Then};
-use super::{dialer, media, relocation, transfer};
+use super::scope::{CallLeg, DialReason, PendingOrder, Scope, Then, relocation};
+use super::{dialer, media, transfer};
 use crate::{Event, TransferOutcome};
 
 /// The rate at which a call accepts orders: 2 per second with a burst of 30. Each costs a commit.

@@ -28,11 +28,11 @@ use serde::{Deserialize, Serialize};
 
 use super::bridge::is_in_early_dialog;
 use super::join::finish_offer;
+use super::offers;
 use super::scope::{
     CallEvent, NO_DIALOG, OVERLAPPING, Relayed, Scope, TOO_MANY, Then, callee_dialog,
-    early_response,
+    early_response, relocation,
 };
-use super::{offers, relocation};
 use crate::rejection::Rejection;
 use crate::{DropReason, RejectReason, replaces, session_timer};
 

@@ -22,7 +22,7 @@ use holdline_sip::message::{Message, Method, Uri};
 use serde::{Deserialize, Serialize};
 
 use super::bridge::Bridge;
-use super::relocation::{
+use super::scope::relocation::{
     is_draining, is_moving, is_planned, is_unsettled, may_return, must_leave, way_back,
 };
 use super::scope::{Scope, Then, is_bridging};

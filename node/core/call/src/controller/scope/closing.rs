@@ -14,7 +14,7 @@ use crate::negotiate::Negotiations;
 
 /// Records until when a new request other than BYE, or a final response, shows that a leg's peer had not
 /// hung up.
-pub(in crate::controller) fn note_alive(cx: &mut Scope<'_>, leg: LegId, message: &Message) {
+pub(crate) fn note_alive(cx: &mut Scope<'_>, leg: LegId, message: &Message) {
     let arrived = message.arrived().unwrap_or(cx.now);
     // A peer keeps its dialog until its BYE has timed out, and responds meanwhile. It accepts no new
     // session, though.
@@ -79,7 +79,7 @@ fn priced_until(cx: &Scope<'_>, trigger: Option<Trigger<'_>>, arrived: Millis) -
 }
 
 /// Returns whether a party that has lost its dialog may have sent a BYE that a gap has hidden.
-pub(in crate::controller) fn may_have_hung_up(cx: &Scope<'_>, leg: LegId) -> bool {
+pub(crate) fn may_have_hung_up(cx: &Scope<'_>, leg: LegId) -> bool {
     earliest_hangup(cx, leg, Some(Trigger::Other(&CallEvent::Gone(leg, 481))), cx.now).is_some()
 }
 

@@ -17,7 +17,7 @@ use super::{CallEvent, Trigger};
 /// A field named `trigger` is the event that has caused the change, if any. A target's failure response is
 /// acknowledged after the commit, and a BYE or CANCEL gets its 200.
 #[derive(Debug)]
-pub(in crate::controller) enum Then {
+pub(crate) enum Then {
     /// The change only alters the record. The deadlines find whatever that makes due.
     Nothing,
 
@@ -129,7 +129,7 @@ pub(in crate::controller) enum Then {
 
 /// Why a further party is dialed.
 #[derive(Debug)]
-pub(in crate::controller) enum DialReason {
+pub(crate) enum DialReason {
     /// This event, a target's redirect, failure or silence, forwards the call.
     Forward(CallEvent),
     /// A REFER, which gets its 202 after the commit.
@@ -144,7 +144,7 @@ pub(in crate::controller) enum DialReason {
 
 /// What a recorder is sent besides the request that the state of its session calls for.
 #[derive(Debug)]
-pub(in crate::controller) enum RecorderStep {
+pub(crate) enum RecorderStep {
     Nothing,
     /// An OPTIONS that shows whether it still has its session.
     Probe,
@@ -163,7 +163,7 @@ pub(in crate::controller) enum RecorderStep {
 impl Then {
     /// Returns the event that waits for the commit, if any. Until then it counts as queued, so that its
     /// retransmissions are absorbed and later messages do not overtake it.
-    pub(in crate::controller) fn trigger(&self) -> Option<Trigger<'_>> {
+    pub(crate) fn trigger(&self) -> Option<Trigger<'_>> {
         match self {
             Self::StartRound { trigger }
             | Self::EndBranch { trigger, .. }

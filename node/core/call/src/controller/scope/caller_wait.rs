@@ -29,9 +29,9 @@ const MIN_FAULT_LEAD_MS: u64 = 3_000;
 
 /// How long the caller has waited for its first response. It is not replicated.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
-pub(super) struct CallerWait {
+pub(crate) struct CallerWait {
     /// When the INVITE arrived.
-    pub(super) since: Millis,
+    pub(crate) since: Millis,
     responded_at: Option<Millis>,
     /// Whether the network is known to have worked after that response.
     is_confirmed: bool,
@@ -40,14 +40,14 @@ pub(super) struct CallerWait {
     /// Whether a fault began so soon after the INVITE that the caller may have had no 100 Trying.
     is_interrupted: bool,
     /// Whether a takeover or a lapse has kept the caller waiting for so long that it may have left.
-    pub(super) may_have_left: bool,
+    pub(crate) may_have_left: bool,
     /// When the first ACK of the answer arrived.
     acked_at: Option<Millis>,
 }
 
 impl CallerWait {
     /// Starts the wait for an INVITE, or one that is already over.
-    pub(super) fn new(since: Millis, is_over: bool) -> Self {
+    pub(crate) fn new(since: Millis, is_over: bool) -> Self {
         Self {
             since,
             responded_at: is_over.then_some(since),
@@ -59,13 +59,13 @@ impl CallerWait {
 
     /// Derives the wait from the record. An owner responds before it proposes a second change. Without
     /// one, it may have stopped right after the admission.
-    pub(super) fn of(record: &CallRecord) -> Self {
+    pub(crate) fn of(record: &CallRecord) -> Self {
         Self::new(record.admission.at, record.step > Step(1))
     }
 
     /// Notes a fault that began after `served_until`. An owner that worked on for a while after the
     /// INVITE has responded to it.
-    pub(super) fn note_fault(&mut self, served_until: Millis) {
+    pub(crate) fn note_fault(&mut self, served_until: Millis) {
         self.is_interrupted |= served_until.since(self.since) <= ADMISSION_MS;
     }
 
@@ -76,7 +76,7 @@ impl CallerWait {
     }
 
     /// Notes a response to the caller's INVITE. `is_relayed` means that it came from a target.
-    pub(super) fn on_response(&mut self, env: &Environment, now: Millis, is_relayed: bool) {
+    pub(crate) fn on_response(&mut self, env: &Environment, now: Millis, is_relayed: bool) {
         if let Some(lapsed_at) = env.lapsed_at.filter(|_| env.resumed_at > self.since) {
             let lead_ms = Millis::from(env.lease).0.max(MIN_FAULT_LEAD_MS);
             self.note_fault(Millis(lapsed_at.0.saturating_sub(lead_ms)));
@@ -89,27 +89,27 @@ impl CallerWait {
     }
 
     /// Returns whether a retransmission of the INVITE shows that our responses are being lost.
-    pub(super) fn has_lost_response(&self, arrived: Millis) -> bool {
+    pub(crate) fn has_lost_response(&self, arrived: Millis) -> bool {
         self.responded_at.is_some_and(|at| arrived.since(at) > ROUND_TRIP_MS)
     }
 
     /// Continues the wait as if nothing had been sent.
-    pub(super) const fn forget_responses(&mut self) {
+    pub(crate) const fn forget_responses(&mut self) {
         self.responded_at = None;
         self.is_confirmed = false;
     }
 
-    pub(super) fn on_ack(&mut self, arrived: Millis) {
+    pub(crate) fn on_ack(&mut self, arrived: Millis) {
         self.acked_at = self.acked_at.or(Some(arrived));
     }
 
     /// Returns whether the caller's BYE is its immediate reaction to the answer.
-    pub(super) fn is_at_once(&self, answered_at: Millis, bye_at: Millis) -> bool {
+    pub(crate) fn is_at_once(&self, answered_at: Millis, bye_at: Millis) -> bool {
         bye_at.since(self.acked_at.unwrap_or(answered_at)) <= AT_ONCE_MS
     }
 
     /// Returns whether the caller has sent a copy of its INVITE because it had no response.
-    pub(super) fn is_retry(&self, arrived: Millis, resumed_at: Millis) -> bool {
+    pub(crate) fn is_retry(&self, arrived: Millis, resumed_at: Millis) -> bool {
         let responded_at = self.responded_at(resumed_at).unwrap_or(arrived);
         responded_at.min(arrived).since(self.since) >= MIN_WAIT_MS
             && arrived.since(responded_at) <= ROUND_TRIP_MS

@@ -31,19 +31,19 @@ const COMMITS_PER_FAILURE: usize = 2;
 
 /// The unreplicated state of a call's metering.
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub(super) struct CallMeter {
+pub(crate) struct CallMeter {
     /// The quota of the caller's tenant, if it has one. An idle call keeps it with its capacity.
     #[serde(skip)]
-    pub(super) caller: Option<Arc<TenantQuota>>,
+    pub(crate) caller: Option<Arc<TenantQuota>>,
     /// The leg whose peer has last changed the call, or `None` if its script or an order has.
-    pub(super) actor: Option<LegId>,
+    pub(crate) actor: Option<LegId>,
     /// Set once a carrier is known to take part.
     has_carrier: bool,
 }
 
 /// The sender to which a call's commits and memory are charged.
 #[derive(Clone, Debug)]
-pub(super) enum CallSource {
+pub(crate) enum CallSource {
     /// A call that the switch originates only names a trunk. It does not come from there.
     Api { tenant: Name, client: Name },
     /// `uri` is empty unless the caller is a user.
@@ -51,7 +51,7 @@ pub(super) enum CallSource {
 }
 
 impl CallSource {
-    pub(super) fn of(record: &CallRecord) -> Self {
+    pub(crate) fn of(record: &CallRecord) -> Self {
         let admission = &record.admission;
         if let Some(program) = record.program.as_ref().filter(|_| record.is_placed()) {
             return Self::Api { tenant: admission.tenant.clone(), client: program.tenant.clone() };
@@ -63,7 +63,7 @@ impl CallSource {
     }
 
     /// Returns the guard for the call's capacity, which also has the quota of its tenant.
-    pub(super) fn guard(&self, env: &Environment, users: &Registrar) -> CapacityGuard {
+    pub(crate) fn guard(&self, env: &Environment, users: &Registrar) -> CapacityGuard {
         match self {
             Self::Api { tenant, client } => {
                 env.capacity.guard(Originator::Tenant(client.clone()), Some(env.quotas.of(tenant)))
@@ -77,7 +77,7 @@ impl CallSource {
 
 impl CallMeter {
     /// Charges the proposal of the record's next step.
-    pub(super) fn charge(
+    pub(crate) fn charge(
         &mut self,
         env: &Environment,
         users: &Registrar,
@@ -104,14 +104,14 @@ impl CallMeter {
     }
 
     /// Charges an admission that a limit has rejected. It would otherwise be free.
-    pub(super) fn charge_rejected(&self, now: Millis) {
+    pub(crate) fn charge_rejected(&self, now: Millis) {
         if let Some(quota) = self.caller.as_ref().filter(|_| self.has_carrier) {
             quota.charge(now, 1);
         }
     }
 
     /// Returns when [`Self::actor`] should try again, or `None` if it may change the call now.
-    pub(super) fn retry_at(
+    pub(crate) fn retry_at(
         &mut self,
         env: &Environment,
         users: &Registrar,
@@ -170,7 +170,7 @@ impl CallMeter {
 
 /// Returns whether the switch makes a change by itself, or only completes one that was charged.
 /// `is_prompted` means that a peer's response or digit has caused it.
-pub(super) const fn is_own_work(change: &CallChange, is_prompted: bool) -> bool {
+pub(crate) const fn is_own_work(change: &CallChange, is_prompted: bool) -> bool {
     use CallChange as C;
     matches!(change, C::Reserve | C::Interim | C::Verified(_) | C::Relocated(_) | C::Redial(_))
         || matches!(change, C::Offer(_) | C::OfferAnswered(_) | C::Siprec(_))

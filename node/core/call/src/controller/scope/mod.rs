@@ -1,7 +1,18 @@
 //! What every handler of a call works with: the committed record, the legs, and the means to send
 //! and to propose.
+//!
+//! | module | decides |
+//! |---|---|
+//! | `then` | what follows the commit of a proposal |
+//! | `closing` | until when a call that ends is priced |
+//! | `metering` | which tenant a commit counts toward, and whether its quota allows a change |
+//! | `caller_wait` | whether the caller may have retried its INVITE elsewhere |
+//! | `relocation` | whether a leg is leaving a lost address, so that no request crosses its move |
 
+pub(super) mod caller_wait;
 pub(super) mod closing;
+pub(super) mod metering;
+pub(super) mod relocation;
 mod then;
 
 use std::borrow::Cow;
@@ -11,6 +22,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use caller_wait::CallerWait;
 use holdline_guard::{Meter, MeterRate};
 use holdline_leg::reply::{self, ErrorResponse, label, reply_flow};
 use holdline_leg::{
@@ -25,10 +37,9 @@ use holdline_model::{
 };
 use holdline_registrar::Registrar;
 use holdline_sip::message::{Message, Method, ReceivedRequest, Uri};
+use metering::CallMeter;
 use serde::{Deserialize, Serialize};
 
-use super::caller_wait::CallerWait;
-use super::metering::{self, CallMeter};
 use crate::environment::Environment;
 use crate::event::rejected_invite;
 use crate::media::{self, Planner};
@@ -50,11 +61,11 @@ const MAX_QUERIES: usize = 1_024;
 const MAX_ORDERS: usize = 8;
 
 /// A leg whose received requests note where they were relayed.
-pub(super) type CallLeg = Leg<Relayed>;
+pub(crate) type CallLeg = Leg<Relayed>;
 
 /// The outgoing half of a relayed request.
 #[derive(Clone, Debug)]
-pub(super) struct Relayed {
+pub(crate) struct Relayed {
     pub(super) to: LegId,
     pub(super) sent_cseq: u32,
     /// For a PRACK, the callee's RSeq.
@@ -156,7 +167,7 @@ impl CallEvent {
 
 /// A borrowed [`CallEvent`]. A [`Then`] keeps the parts of a message's event apart.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Trigger<'a> {
+pub(crate) enum Trigger<'a> {
     Request(LegId, &'a ReceivedRequest),
     Response(LegId, RequestKind, &'a Message),
     /// An event that is neither a request nor a response.
@@ -392,7 +403,7 @@ pub(crate) struct Ctx<'a> {
 
 /// What a call is waiting for, and what it has yet to commit.
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub(super) struct Agenda {
+pub(crate) struct Agenda {
     /// The epoch in which we own the slot.
     pub(super) epoch: Epoch,
     #[serde(with = "holdline_leg::absent")]
@@ -425,7 +436,7 @@ pub(super) struct Agenda {
 
 /// The proposal in flight.
 #[derive(Debug)]
-pub(super) struct Proposal {
+pub(crate) struct Proposal {
     pub(super) command: CallCommand,
     pub(super) then: Then,
     /// When to retry the proposal, if its outcome is unknown.
@@ -478,7 +489,7 @@ impl Agenda {
 
 /// A call while it handles one input. The record changes only between inputs, by a commit.
 #[derive(Debug)]
-pub(super) struct Scope<'a> {
+pub(crate) struct Scope<'a> {
     pub(super) now: Millis,
     pub(super) env: &'a Environment,
     pub(super) users: &'a Registrar,
