@@ -7,8 +7,8 @@ use holdline_model::audio::{AudioEvent, AudioNeed};
 use holdline_model::{Cause, EndReason};
 
 use super::answer::Answerer;
-use super::dialer;
 use super::scope::Scope;
+use super::setup::dialer;
 use crate::Event;
 
 /// Proposes the next step of an announcement, or the rejection. Returns `false` if there is none.

@@ -20,9 +20,10 @@ use holdline_sip::message::{Builder, Message, Method, ReceivedRequest};
 use serde::{Deserialize, Serialize};
 
 use super::join::may_reoffer;
-use super::own_response::{is_reliable, response};
 use super::scope::{Scope, Then};
-use super::{bridge, script};
+use super::script;
+use super::setup::bridge;
+use super::setup::own_response::{is_reliable, response};
 use crate::media::{reason_phrase, successor};
 use crate::negotiate::Negotiations;
 

@@ -13,12 +13,8 @@ use serde::{Deserialize, Serialize};
 
 use super::announcement;
 use super::answer::{self, Answerer};
-use super::bridge::{self, Bridge};
 use super::budget::Budget;
-use super::copies;
-use super::dialer::{self, Dialer};
 use super::doubts::Doubts;
-use super::fallback;
 use super::hangup::{self, Hangup};
 use super::join::{self, Join};
 use super::liveness::{self, Liveness};
@@ -36,6 +32,9 @@ use super::scope::{
 use super::scope::{DialReason, RecorderStep, Then, Trigger, closing};
 use super::script::{self, Interpreter};
 use super::script_audio;
+use super::setup::bridge::{self, Bridge};
+use super::setup::dialer::{self, Dialer};
+use super::setup::{copies, fallback};
 use super::siprec;
 use super::transfer::{self, Transfers};
 use super::vacancy;
@@ -142,7 +141,9 @@ pub(super) fn query_for(cx: &Scope<'_>, event: &CallEvent) -> Option<Query> {
 pub(super) fn on_unsent(cx: &mut Scope<'_>, leg: LegId, kind: RequestKind, method: &Method) {
     match (kind, method) {
         (_, Method::Cancel | Method::Ack) => {}
-        (RequestKind::Invite, Method::Invite) => super::trunk_outcome::note_unreachable(cx, leg),
+        (RequestKind::Invite, Method::Invite) => {
+            super::setup::trunk_outcome::note_unreachable(cx, leg)
+        }
         (RequestKind::Relayed(cseq), _) => _ = relay::fail(cx, leg, cseq),
         (RequestKind::Own(cseq), Method::Invite) => {
             let status = if relocation::is_moving(cx, leg) { 408 } else { dialer::FLOW_FAILED };

@@ -11,9 +11,9 @@ use holdline_model::{
 use holdline_sip::message::{Message, Method, ReceivedRequest};
 use serde::{Deserialize, Serialize};
 
-use super::dialer::{self, is_superseded};
 use super::liveness::Liveness;
 use super::scope::{CallEvent, NO_DIALOG, Scope, Then};
+use super::setup::dialer::{self, is_superseded};
 use crate::{DropReason, Event, Unconfirmed};
 
 const MAX_RELAYED_BYE_BYTES: usize = 4 << 10;

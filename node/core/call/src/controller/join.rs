@@ -37,7 +37,7 @@ use holdline_sip::message::{Message, Method};
 use serde::{Deserialize, Serialize};
 
 use super::scope::{CallEvent, Scope, Then, relocation};
-use super::{dialer, own_response};
+use super::setup::{dialer, own_response};
 use crate::media::has_ports;
 use crate::session_timer;
 

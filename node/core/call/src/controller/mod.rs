@@ -7,13 +7,8 @@
 //!
 //! | module | subject |
 //! |---|---|
-//! | `dialer` | which targets of a party are tried, and when dialing has failed |
-//! | `fallback` | when a call whose targets are unavailable is forwarded by its number |
-//! | `waker` | when a mobile app that was sent a push notification can be dialed |
-//! | `bridge` | what the inbound leg is sent while its callee is dialed |
 //! | `answer` | when the switch itself answers or gives early media, for its own audio |
 //! | `announcement` | when a call whose rejection is announced gets that rejection |
-//! | `copies` | whether a copy of the INVITE at another address replaces the call |
 //! | `join` | how a party that the switch has dialed is connected (RFC 3725), and our own re-INVITEs |
 //! | `relay`, `reinvite` | how in-dialog requests pass between the two ends |
 //! | `offers` | when our SDP for such a request is committed, if the call is relayed |
@@ -31,6 +26,7 @@
 //! | `budget` | when more money is reserved, and when the call ends for lack of it |
 //! | `hangup` | how the call ends |
 //! | `scope` | what every handler works with |
+//! | `setup` | dialing a party, and responding to the caller |
 //!
 //! An established call that has nothing to do is kept as an [`IdleCall`]. All state of the handlers
 //! therefore derives its encoding.
@@ -42,12 +38,8 @@
 
 mod announcement;
 mod answer;
-mod bridge;
 mod budget;
-mod copies;
-mod dialer;
 mod doubts;
-mod fallback;
 mod flags;
 mod handlers;
 mod hangup;
@@ -58,7 +50,6 @@ mod matching;
 mod media;
 mod offers;
 mod orders;
-mod own_response;
 mod recording;
 mod reinvite;
 mod relay;
@@ -68,12 +59,11 @@ mod scope;
 mod script;
 mod script_audio;
 pub(crate) mod sender;
+mod setup;
 mod siprec;
 mod standalone;
 mod transfer;
-mod trunk_outcome;
 mod vacancy;
-mod waker;
 
 use holdline_leg::reply::ErrorResponse;
 use holdline_leg::{Leg, LegView, RequestKind, Served};
@@ -91,7 +81,6 @@ use crate::capacity::CapacityGuard;
 use crate::event::rejected_record;
 use crate::rejection::Rejection as Rejected;
 use crate::{DropReason, Event, Output, Query, RejectReason, Undecided};
-pub(crate) use dialer::{Redirected, is_redirection, is_superseded, rejection_of};
 use handlers::{Commit, Handlers};
 pub(crate) use idle::{IdleCall, SettledCall, has_nothing_to_resend};
 pub(crate) use orders::{over_quota, too_many_orders};
@@ -99,6 +88,8 @@ pub(crate) use scope::PendingOrder;
 use scope::metering::CallSource;
 use scope::{Agenda, CallLeg, Scope, Then, Trigger};
 pub(crate) use scope::{CallEvent, Ctx, NO_DIALOG, Outbox, Referred, Unreached};
+pub(crate) use setup::dialer::{Redirected, is_redirection, is_superseded, rejection_of};
+use setup::{bridge, dialer};
 pub(crate) use standalone::{DIALOG_INFO, Standalone, StandaloneInput};
 
 /// The maximum exponent of the backoff between retries of a proposal. Backing off avoids adding

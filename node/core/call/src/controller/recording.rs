@@ -14,11 +14,11 @@ use holdline_model::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::bridge::Bridge;
 use super::hangup;
 use super::join;
 use super::liveness::Liveness;
 use super::scope::{Scope, Then};
+use super::setup::bridge::Bridge;
 use crate::Event;
 use crate::negotiate::Negotiations;
 

@@ -24,11 +24,11 @@ use holdline_model::{
 use holdline_sip::message::{Message, ParseError, ReceivedRequest};
 use serde::{Deserialize, Serialize};
 
-use super::bridge::Bridge;
 use super::join::finish_offer;
 use super::offers;
 use super::relay::{self, Relay};
 use super::scope::{CallEvent, NO_DIALOG, OVERLAPPING, Relayed, Scope, TOO_MANY, Then};
+use super::setup::bridge::Bridge;
 use crate::rejection::Rejection;
 use crate::{DropReason, RejectReason};
 

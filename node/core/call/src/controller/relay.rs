@@ -26,13 +26,13 @@ use holdline_sip::header::event::event_package;
 use holdline_sip::message::{HeaderName, Message, Method, ReceivedRequest};
 use serde::{Deserialize, Serialize};
 
-use super::bridge::is_in_early_dialog;
 use super::join::finish_offer;
 use super::offers;
 use super::scope::{
     CallEvent, NO_DIALOG, OVERLAPPING, Relayed, Scope, TOO_MANY, Then, callee_dialog,
     early_response, relocation,
 };
+use super::setup::bridge::is_in_early_dialog;
 use crate::rejection::Rejection;
 use crate::{DropReason, RejectReason, replaces, session_timer};
 

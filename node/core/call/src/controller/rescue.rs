@@ -11,7 +11,8 @@ use holdline_model::{
 use serde::{Deserialize, Serialize};
 
 use super::scope::{DialReason, Scope};
-use super::{dialer, transfer};
+use super::setup::dialer;
+use super::transfer;
 use crate::TransferOutcome;
 
 /// A call may be what crashes the servers.

@@ -29,11 +29,12 @@ use holdline_sip::header::replaces::DialogName;
 use holdline_sip::message::{HeaderName, Message, Method, ReceivedRequest, reason_phrase};
 use serde::{Deserialize, Serialize};
 
-use super::bridge::Bridge;
+use super::hangup;
 use super::liveness::Liveness;
 use super::relay::{self, Relay};
 use super::scope::{CallEvent, DialReason, NO_DIALOG, Referred, Scope, TOO_MANY, Then, relocation};
-use super::{dialer, hangup};
+use super::setup::bridge::Bridge;
+use super::setup::dialer;
 use crate::rejection::Rejection;
 use crate::replaces::{self, DialogLookup as _};
 use crate::{DropReason, Event, RejectReason, TransferOutcome, link, referral};

@@ -11,8 +11,8 @@ use holdline_routing::{CallOutcome, InviteOutcome, Trunk};
 use holdline_sip::header::retry_after;
 use holdline_sip::message::Message;
 
-use super::scope::Scope;
 use crate::caller_id::without_parameters;
+use crate::controller::scope::Scope;
 use crate::{Event, link};
 
 /// A target that takes longer to ring is slow. This is the mean post-selection delay that ITU-T E.721
@@ -21,7 +21,7 @@ const RINGS_WITHIN_MS: u32 = 8_000;
 
 /// Tracks which reports have been made for one attempt.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct TrunkReport {
+pub(crate) struct TrunkReport {
     /// When this owner sent the INVITE.
     since: Option<Millis>,
     /// The latency of the first response has been reported.
@@ -32,7 +32,7 @@ pub(super) struct TrunkReport {
 
 /// Records that a target was sent its INVITE. `since` is `None` if a previous owner sent it; the
 /// earliest possible time is then assumed.
-pub(super) fn attempt_sent(cx: &mut Scope<'_>, target: u16, since: Option<Millis>) -> TrunkReport {
+pub(crate) fn attempt_sent(cx: &mut Scope<'_>, target: u16, since: Option<Millis>) -> TrunkReport {
     let record = cx.record;
     let known = &mut cx.agenda.attempts;
     let trunk = record.trunk_of(LegId::Outbound(target)).cloned().unwrap_or_default();
@@ -52,7 +52,7 @@ pub(super) fn attempt_sent(cx: &mut Scope<'_>, target: u16, since: Option<Millis
 }
 
 /// Records that the INVITE to a target caused an ICMP error, or that its connection failed.
-pub(super) fn note_unreachable(cx: &mut Scope<'_>, leg: LegId) {
+pub(crate) fn note_unreachable(cx: &mut Scope<'_>, leg: LegId) {
     let mut silent = cx.agenda.attempts.iter_mut().filter(|attempt| is_silent(attempt));
     if let Some(attempt) = silent.find(|attempt| LegId::Outbound(attempt.target) == leg) {
         attempt.end_reason = Some(EndReason::Unreachable);
@@ -60,7 +60,7 @@ pub(super) fn note_unreachable(cx: &mut Scope<'_>, leg: LegId) {
 }
 
 /// Returns the cause of a target's failure for which it has sent no response.
-pub(super) fn cause_of_silence(cx: &Scope<'_>, target: u16, status: u16) -> Cause {
+pub(crate) fn cause_of_silence(cx: &Scope<'_>, target: u16, status: u16) -> Cause {
     let attempt = cx.agenda.attempts.iter().find(|attempt| attempt.target == target);
     let reason = match attempt.and_then(|attempt| attempt.end_reason) {
         Some(EndReason::Unreachable) => EndReason::Unreachable,
@@ -71,7 +71,7 @@ pub(super) fn cause_of_silence(cx: &Scope<'_>, target: u16, status: u16) -> Caus
 }
 
 /// Attributes the cancellation of a call to its current targets if none of them has rung.
-pub(super) fn blame_if_not_ringing(cx: &Scope<'_>, cause: Cause) -> Cause {
+pub(crate) fn blame_if_not_ringing(cx: &Scope<'_>, cause: Cause) -> Cause {
     let record = cx.record;
     let round = record.round();
     let current = || cx.agenda.attempts.iter().filter(|attempt| round.contains(&attempt.target));
@@ -99,7 +99,7 @@ const fn is_silent(attempt: &TrunkAttempt) -> bool {
 
 impl TrunkReport {
     /// Reports a trunk's response to our INVITE.
-    pub(super) fn on_response(&mut self, cx: &mut Scope<'_>, attempt: u16, message: &Message) {
+    pub(crate) fn on_response(&mut self, cx: &mut Scope<'_>, attempt: u16, message: &Message) {
         let status = status_of(message);
         // The cost of a call counts from the arrival of its 2xx.
         let arrived = message.arrived().filter(|_| (200..300).contains(&status));
@@ -123,7 +123,7 @@ impl TrunkReport {
     }
 
     /// Reports that a trunk did not respond in time.
-    pub(super) fn on_silence(&mut self, cx: &mut Scope<'_>, attempt: u16) {
+    pub(crate) fn on_silence(&mut self, cx: &mut Scope<'_>, attempt: u16) {
         record_result(cx, attempt, None, cx.now);
         if !self.is_latency_reported && !std::mem::replace(&mut self.is_outcome_reported, true) {
             let is_one_of_many = has_other_address(cx.record, attempt);
@@ -134,7 +134,7 @@ impl TrunkReport {
     }
 
     /// Reports that a trunk sent 100 Trying but did not ring in time.
-    pub(super) fn on_slow(&mut self, cx: &mut Scope<'_>, attempt: u16) {
+    pub(crate) fn on_slow(&mut self, cx: &mut Scope<'_>, attempt: u16) {
         record_result(cx, attempt, None, cx.now);
         for known in cx.agenda.attempts.iter_mut().filter(|known| known.target == attempt) {
             known.end_reason = Some(EndReason::NoRinging);

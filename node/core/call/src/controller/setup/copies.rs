@@ -10,10 +10,10 @@
 use holdline_model::{CallChange, CancelCause, Millis};
 
 use super::dialer;
-use super::scope::{Scope, Then, is_bridging};
+use crate::controller::scope::{Scope, Then, is_bridging};
 
 /// Handles [`crate::Input::InviteCopied`].
-pub(super) fn on_copy(cx: &mut Scope<'_>, copy: u64, arrived: Millis, is_served: bool) {
+pub(crate) fn on_copy(cx: &mut Scope<'_>, copy: u64, arrived: Millis, is_served: bool) {
     let is_open = is_bridging(cx.record) && cx.record.cancel.is_none();
     if !is_open || cx.record.merged.contains(&copy) {
         return;

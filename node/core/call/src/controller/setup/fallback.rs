@@ -7,21 +7,21 @@
 use holdline_leg::RequestKind;
 use holdline_model::{CallRecord, Fallback, LegId};
 
-use super::scope::{CallEvent, Scope, Unreached};
+use crate::controller::scope::{CallEvent, Scope, Unreached};
 
 /// Returns whether the call has a forward to fall back on.
-pub(super) fn is_left(record: &CallRecord) -> bool {
+pub(crate) fn is_left(record: &CallRecord) -> bool {
     record.untried_forwards().next().is_some()
 }
 
 /// Has the engine route the next forward. `cancels` means that the failed target may still ring.
 /// Returns `false` if there is none, or if `trigger` is not the failure of a target.
-pub(super) fn start(cx: &mut Scope<'_>, trigger: &CallEvent, cancels: bool) -> bool {
+pub(crate) fn start(cx: &mut Scope<'_>, trigger: &CallEvent, cancels: bool) -> bool {
     request(cx, trigger, Fallback { index: 0, cancels })
 }
 
 /// Like [`start`], for the first untried forward at or after `from.index`.
-pub(super) fn request(cx: &mut Scope<'_>, trigger: &CallEvent, from: Fallback) -> bool {
+pub(crate) fn request(cx: &mut Scope<'_>, trigger: &CallEvent, from: Fallback) -> bool {
     let record = cx.record;
     let next = record.untried_forwards().find(|(index, _)| *index >= from.index);
     let Some(((index, _), attempt)) = next.zip(failed_target(trigger)) else { return false };
@@ -32,7 +32,7 @@ pub(super) fn request(cx: &mut Scope<'_>, trigger: &CallEvent, from: Fallback) -
 }
 
 /// Returns the target whose failure response or silence an event is.
-pub(super) const fn failed_target(trigger: &CallEvent) -> Option<u16> {
+pub(crate) const fn failed_target(trigger: &CallEvent) -> Option<u16> {
     if let CallEvent::Response(LegId::Outbound(attempt), RequestKind::Invite, _)
     | CallEvent::Silent(attempt) = trigger
     {

@@ -10,7 +10,7 @@ use holdline_model::{CallChange, CallRecord, LegId, Millis, Target, Woken};
 use holdline_routing::secured;
 use serde::{Deserialize, Serialize};
 
-use super::scope::{CallEvent, Scope, Then};
+use crate::controller::scope::{CallEvent, Scope, Then};
 use crate::{CallPush, Event, Output};
 
 /// How often the bindings are read while a call waits.
@@ -18,7 +18,7 @@ const POLL_MS: u64 = 100;
 
 /// The targets that have been sent a notification.
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub(super) struct Waker(#[serde(with = "holdline_leg::absent")] Vec<Wait>);
+pub(crate) struct Waker(#[serde(with = "holdline_leg::absent")] Vec<Wait>);
 
 #[derive(Debug)]
 struct Wait {
@@ -30,7 +30,7 @@ struct Wait {
 
 impl Waker {
     /// Sends the notification for a sleeping target of the current round.
-    pub(super) fn start(&mut self, cx: &mut Scope<'_>, attempt: u16) {
+    pub(crate) fn start(&mut self, cx: &mut Scope<'_>, attempt: u16) {
         let record = cx.record;
         let target = record.target(LegId::Outbound(attempt));
         let Some((target, app)) = target.zip(record.asleep(attempt)) else { return };
@@ -53,20 +53,20 @@ impl Waker {
     }
 
     /// Stops waiting for a REGISTER that nothing will cause.
-    pub(super) fn on_push_failed(&mut self, cx: &Scope<'_>, attempt: u16) {
+    pub(crate) fn on_push_failed(&mut self, cx: &Scope<'_>, attempt: u16) {
         for wait in self.0.iter_mut().filter(|wait| wait.attempt == attempt) {
             wait.has_push_failed = true;
             wait.poll_at = cx.now;
         }
     }
 
-    pub(super) fn next_deadline(&self, record: &CallRecord) -> Option<Millis> {
+    pub(crate) fn next_deadline(&self, record: &CallRecord) -> Option<Millis> {
         self.0.iter().filter(|wait| wait.is_wanted(record)).map(|wait| wait.poll_at).min()
     }
 
     /// Proposes the address of an app that can be dialed, or gives one up. Returns `false` if there is
     /// neither.
-    pub(super) fn act(&mut self, cx: &mut Scope<'_>) -> bool {
+    pub(crate) fn act(&mut self, cx: &mut Scope<'_>) -> bool {
         let record = cx.record;
         let now = cx.now;
         self.0.retain(|wait| wait.is_wanted(record));

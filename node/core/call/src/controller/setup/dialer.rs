@@ -29,11 +29,11 @@ use holdline_sip::message::{Message, Method};
 use serde::{Deserialize, Serialize};
 
 use super::fallback;
-use super::scope::{
-    CallEvent, DialReason, Scope, Then, Trigger, Unreached, callee_dialog, is_bridging,
-};
 use super::trunk_outcome::{self, TrunkReport};
 use super::waker::Waker;
+use crate::controller::scope::{
+    CallEvent, DialReason, Scope, Then, Trigger, Unreached, callee_dialog, is_bridging,
+};
 use crate::event::rejected_record;
 use crate::media::reason_phrase;
 use crate::negotiate;
@@ -80,7 +80,7 @@ pub(crate) enum Redirected {
 
 /// The unreplicated state of dialing.
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub(super) struct Dialer {
+pub(crate) struct Dialer {
     /// The parsed [`CallRecord::invite`], while it may be sent to a target.
     #[serde(with = "holdline_leg::absent")]
     invite: Option<Box<Message>>,
@@ -98,7 +98,7 @@ pub(super) struct Dialer {
     reason: CancelReason,
     #[serde(with = "holdline_leg::absent")]
     redirected: Option<(LegId, Box<Redirected>)>,
-    pub(super) waker: Waker,
+    pub(crate) waker: Waker,
 }
 
 #[derive(Debug, Default)]
@@ -161,16 +161,16 @@ impl Branch {
 
 impl Dialer {
     /// Sets the INVITE whose headers and body the targets receive.
-    pub(super) fn dial_with(&mut self, invite: Message) {
+    pub(crate) fn dial_with(&mut self, invite: Message) {
         self.invite = Some(Box::new(invite));
     }
 
-    pub(super) const fn is_delayed(&self) -> bool {
+    pub(crate) const fn is_delayed(&self) -> bool {
         self.release_at.is_some()
     }
 
     /// Starts dialing after the admission.
-    pub(super) fn start(&mut self, cx: &mut Scope<'_>) {
+    pub(crate) fn start(&mut self, cx: &mut Scope<'_>) {
         self.release_at = cx.record.held_until(cx.now);
         if self.release_at.is_none() {
             self.start_round(cx, None);
@@ -178,14 +178,14 @@ impl Dialer {
     }
 
     /// Starts dialing a further party.
-    pub(super) fn on_dial(&mut self, cx: &mut Scope<'_>) {
+    pub(crate) fn on_dial(&mut self, cx: &mut Scope<'_>) {
         self.invite = Message::parse(cx.record.invite.clone()).ok().map(Box::new);
         cx.agenda.attempts = cx.record.attempts.to_vec();
         self.on_attempt(cx);
     }
 
     /// Moves on to the round that is now committed.
-    pub(super) fn on_attempt(&mut self, cx: &mut Scope<'_>) {
+    pub(crate) fn on_attempt(&mut self, cx: &mut Scope<'_>) {
         let record = cx.record;
         if record.is_gathering() {
             return;
@@ -199,7 +199,7 @@ impl Dialer {
     }
 
     /// Acts on the committed failure of one branch, and starts its retry at this trunk, if any.
-    pub(super) fn on_branch_failed(&mut self, cx: &mut Scope<'_>, retry: Option<Name>) {
+    pub(crate) fn on_branch_failed(&mut self, cx: &mut Scope<'_>, retry: Option<Name>) {
         self.cancel_unwanted(cx, None);
         if let Some(trunk) = retry {
             cx.out.event(Event::Attempted { call: cx.record.call, trunk });
@@ -209,7 +209,7 @@ impl Dialer {
 
     /// Resumes the legs of a previous owner. The progress of a CANCEL is not replicated, so it is
     /// sent again.
-    pub(super) fn recover(&mut self, cx: &mut Scope<'_>, resend_at: Millis) {
+    pub(crate) fn recover(&mut self, cx: &mut Scope<'_>, resend_at: Millis) {
         let record = cx.record;
         self.release_at = record.held_until(cx.now).filter(|_| record.is_dialing());
         if self.release_at.is_some() {
@@ -238,7 +238,7 @@ impl Dialer {
     }
 
     /// Sends the INVITEs that have waited for their SDP to be committed.
-    pub(super) fn start_planned(&mut self, cx: &mut Scope<'_>) {
+    pub(crate) fn start_planned(&mut self, cx: &mut Scope<'_>) {
         let record = cx.record;
         if self.release_at.is_none() && !record.is_gathering() && !record.is_given_up() {
             let unsent: Vec<u16> = self.unsent(record).collect();
@@ -277,7 +277,7 @@ impl Dialer {
     }
 
     /// Sends the INVITE to a target, or the push notification that must precede it.
-    pub(super) fn start_target(
+    pub(crate) fn start_target(
         &mut self,
         cx: &mut Scope<'_>,
         attempt: u16,
@@ -319,12 +319,12 @@ impl Dialer {
     }
 
     /// Stores the destination of a target's redirect until the response is handled.
-    pub(super) fn redirected(&mut self, leg: LegId, to: Option<Box<Redirected>>) {
+    pub(crate) fn redirected(&mut self, leg: LegId, to: Option<Box<Redirected>>) {
         self.redirected = to.map(|to| (leg, to)).or(self.redirected.take());
     }
 
     /// Notes a target's response. Returns whether it is a provisional one that the call wants.
-    pub(super) fn on_response(
+    pub(crate) fn on_response(
         &mut self,
         cx: &mut Scope<'_>,
         attempt: u16,
@@ -368,7 +368,7 @@ impl Dialer {
 
     /// Notes a provisional response that needs no commit. It is committed lazily, so that a
     /// successor may cancel the target at once.
-    pub(super) fn ringing(&mut self, record: &CallRecord, attempt: u16, message: &Message) {
+    pub(crate) fn ringing(&mut self, record: &CallRecord, attempt: u16, message: &Message) {
         self.ringing.retain(|early| is_uncommitted(record, early));
         if self.ringing.iter().all(|early| early.attempt != attempt) {
             let status = status_of(message);
@@ -379,13 +379,13 @@ impl Dialer {
         }
     }
 
-    pub(super) fn lazy_change(&self, record: &CallRecord) -> Option<CallChange> {
+    pub(crate) fn lazy_change(&self, record: &CallRecord) -> Option<CallChange> {
         let early = self.ringing.iter().find(|early| is_uncommitted(record, early));
         early.cloned().map(CallChange::Early)
     }
 
     /// Handles a 2xx that is not in the record. Returns it if its target wins.
-    pub(super) fn on_success(
+    pub(crate) fn on_success(
         &mut self,
         cx: &mut Scope<'_>,
         attempt: u16,
@@ -440,7 +440,7 @@ impl Dialer {
     }
 
     /// Handles a failure response: proposes a redirect, a retry, failover, or the end of dialing.
-    pub(super) fn on_failure(&mut self, cx: &mut Scope<'_>, attempt: u16, message: Message) {
+    pub(crate) fn on_failure(&mut self, cx: &mut Scope<'_>, attempt: u16, message: Message) {
         let record = cx.record;
         let leg = LegId::Outbound(attempt);
         if !record.is_pending(attempt) {
@@ -508,7 +508,7 @@ impl Dialer {
     }
 
     /// Handles the timeout of an INVITE transaction.
-    pub(super) fn on_timeout(&mut self, cx: &mut Scope<'_>, leg: LegId, is_canceled: bool) {
+    pub(crate) fn on_timeout(&mut self, cx: &mut Scope<'_>, leg: LegId, is_canceled: bool) {
         let LegId::Outbound(attempt) = leg else { return };
         let has_lost = !cx.record.is_pending(attempt);
         if let Some(branch) = self.branch(attempt).filter(|_| has_lost && !is_canceled) {
@@ -519,7 +519,7 @@ impl Dialer {
 
     /// Handles an ICMP error like a failed connection (RFC 3261 section 18.4), unless the target has
     /// responded. Only the recipient of the INVITE knows the branch that the error must quote.
-    pub(super) fn on_unreachable(cx: &mut Scope<'_>, attempt: u16) {
+    pub(crate) fn on_unreachable(cx: &mut Scope<'_>, attempt: u16) {
         let leg = cx.state(LegId::Outbound(attempt));
         let is_silent =
             leg.is_some_and(|leg| leg.is_proceeding(RequestKind::Invite) == Some(false));
@@ -529,7 +529,7 @@ impl Dialer {
         }
     }
 
-    pub(super) fn on_silent(&mut self, cx: &mut Scope<'_>, attempt: u16) {
+    pub(crate) fn on_silent(&mut self, cx: &mut Scope<'_>, attempt: u16) {
         if !cx.record.is_pending(attempt) {
             return self.finish_loser(cx, LegId::Outbound(attempt));
         }
@@ -559,7 +559,7 @@ impl Dialer {
 
     /// Finishes with a target whose failure is now committed: acknowledges it, or cancels the target
     /// if a provisional response arrived while its timeout was being committed.
-    pub(super) fn settle(&mut self, cx: &mut Scope<'_>, trigger: Option<&CallEvent>) {
+    pub(crate) fn settle(&mut self, cx: &mut Scope<'_>, trigger: Option<&CallEvent>) {
         match trigger {
             Some(CallEvent::Response(leg, RequestKind::Invite, message)) => {
                 cx.leg(*leg).ack_failure(RequestKind::Invite, message, None);
@@ -576,13 +576,13 @@ impl Dialer {
     }
 
     /// Acts on a committed cancellation. `request` is the caller's CANCEL or BYE.
-    pub(super) fn on_canceled(&mut self, cx: &mut Scope<'_>, request: Option<&Message>) {
+    pub(crate) fn on_canceled(&mut self, cx: &mut Scope<'_>, request: Option<&Message>) {
         self.reason = request.map(CancelReason::of).unwrap_or_default();
         self.cancel_unwanted(cx, None);
     }
 
     /// Acts on the committed outcome of dialing.
-    pub(super) fn stop(&mut self, cx: &mut Scope<'_>) {
+    pub(crate) fn stop(&mut self, cx: &mut Scope<'_>) {
         self.cancel_unwanted(cx, None);
         self.invite = None;
         self.redirected = None;
@@ -594,7 +594,7 @@ impl Dialer {
 
     /// Releases the targets that were given up before their address was declared dead. Their CANCEL has
     /// gone through the silent node, or awaits a provisional response that cannot arrive.
-    pub(super) fn release_cut(&mut self, cx: &mut Scope<'_>) {
+    pub(crate) fn release_cut(&mut self, cx: &mut Scope<'_>) {
         let mut unreleased = self.branches.iter().filter(|branch| !branch.is_released);
         if unreleased.any(|branch| cx.view(LegId::Outbound(branch.attempt)).is_cut()) {
             self.cancel_unwanted(cx, None);
@@ -602,7 +602,7 @@ impl Dialer {
     }
 
     /// Cancels the legs that are no longer wanted, and drops the INVITE transactions that are over.
-    pub(super) fn cancel_unwanted(&mut self, cx: &mut Scope<'_>, resend_at: Option<Millis>) {
+    pub(crate) fn cancel_unwanted(&mut self, cx: &mut Scope<'_>, resend_at: Option<Millis>) {
         let record = cx.record;
         let mut is_any_ringing = false;
         for attempt in self.branches.iter().map(|branch| branch.attempt).collect::<Vec<_>>() {
@@ -643,7 +643,7 @@ impl Dialer {
     }
 
     /// Drops the INVITE transaction of a leg that can no longer win.
-    pub(super) fn finish_loser(&mut self, cx: &mut Scope<'_>, leg: LegId) {
+    pub(crate) fn finish_loser(&mut self, cx: &mut Scope<'_>, leg: LegId) {
         if cx.record.leg(leg).is_some_and(|leg| leg.state == LegState::Inviting) {
             return;
         }
@@ -676,18 +676,18 @@ impl Dialer {
     }
 
     /// Sends the first INVITE once a limit no longer delays it.
-    pub(super) fn tick(&mut self, cx: &mut Scope<'_>) {
+    pub(crate) fn tick(&mut self, cx: &mut Scope<'_>) {
         if self.next_timer(cx.record).is_some_and(|at| at <= cx.now) {
             self.release_at = None;
             self.start_round(cx, None);
         }
     }
 
-    pub(super) fn next_timer(&self, record: &CallRecord) -> Option<Millis> {
+    pub(crate) fn next_timer(&self, record: &CallRecord) -> Option<Millis> {
         self.release_at.filter(|_| record.cancel.is_none())
     }
 
-    pub(super) fn next_deadline(&self, record: &CallRecord) -> Option<Millis> {
+    pub(crate) fn next_deadline(&self, record: &CallRecord) -> Option<Millis> {
         if !record.is_dialing() {
             return None;
         }
@@ -697,7 +697,7 @@ impl Dialer {
     }
 
     /// Acts on the next deadline that is due. Returns `false` if there is none.
-    pub(super) fn act_on_deadline(&mut self, cx: &mut Scope<'_>) -> bool {
+    pub(crate) fn act_on_deadline(&mut self, cx: &mut Scope<'_>) -> bool {
         let record = cx.record;
         let now = cx.now;
         if !record.is_dialing() {
@@ -767,7 +767,7 @@ fn unusable_cause(error: SdpError) -> Cause {
 
 /// Returns why the relay could carry no stream with a target that has answered. `planned` is the media
 /// with its 2xx, if that differs from the record's.
-pub(super) fn unusable(
+pub(crate) fn unusable(
     record: &CallRecord,
     planned: Option<&CallMedia>,
     accepted: &Accepted,
@@ -779,7 +779,7 @@ pub(super) fn unusable(
 
 /// Proposes that a 2xx without a usable stream does not connect its target. The other devices of a user
 /// go on ringing. No further trunk is tried, because each answer may be charged.
-pub(super) fn decline(cx: &mut Scope<'_>, accepted: Accepted, cause: Cause, answer: CallEvent) {
+pub(crate) fn decline(cx: &mut Scope<'_>, accepted: Accepted, cause: Cause, answer: CallEvent) {
     let record = cx.record;
     let Accepted { attempt, dialog, .. } = accepted;
     let leg = LegId::Outbound(attempt);
@@ -864,7 +864,7 @@ fn is_uncommitted(record: &CallRecord, Early { attempt, .. }: &Early) -> bool {
 }
 
 /// Proposes dialing a party, under the next party number and within the limit of targets.
-pub(super) fn dial(cx: &mut Scope<'_>, mut party: Dial, reason: DialReason) {
+pub(crate) fn dial(cx: &mut Scope<'_>, mut party: Dial, reason: DialReason) {
     let record = cx.record;
     let number = record.next_party();
     party.targets.truncate(record.spare_targets());
@@ -893,7 +893,7 @@ pub(super) fn dial(cx: &mut Scope<'_>, mut party: Dial, reason: DialReason) {
     }
 }
 
-pub(super) fn too_many_targets() -> Cause {
+pub(crate) fn too_many_targets() -> Cause {
     EndReason::TooManyTargets.cause(503)
 }
 
@@ -903,13 +903,13 @@ fn try_next(cx: &mut Scope<'_>, change: Attempt, trigger: Option<CallEvent>) {
 }
 
 /// Proposes the end of one target of a round.
-pub(super) fn end_branch(cx: &mut Scope<'_>, change: BranchFailed, trigger: Option<CallEvent>) {
+pub(crate) fn end_branch(cx: &mut Scope<'_>, change: BranchFailed, trigger: Option<CallEvent>) {
     let retry = change.retry.as_ref().map(|target| target.trunk.clone());
     cx.propose(CallChange::BranchFailed(Box::new(change)), Then::EndBranch { trigger, retry });
 }
 
 /// Proposes that dialing is canceled, unless that would change nothing.
-pub(super) fn cancel(cx: &mut Scope<'_>, cause: CancelCause, trigger: Option<CallEvent>) {
+pub(crate) fn cancel(cx: &mut Scope<'_>, cause: CancelCause, trigger: Option<CallEvent>) {
     if cx.record.may_cancel(cause) {
         cx.propose(CallChange::Cancel(Cancel { cause }), Then::CancelTargets { trigger });
     }
@@ -917,7 +917,7 @@ pub(super) fn cancel(cx: &mut Scope<'_>, cause: CancelCause, trigger: Option<Cal
 
 /// Proposes that dialing has failed. That ends a call that is not yet answered, unless its script
 /// continues.
-pub(super) fn fail(cx: &mut Scope<'_>, mut fail: Fail, trigger: Option<CallEvent>) {
+pub(crate) fn fail(cx: &mut Scope<'_>, mut fail: Fail, trigger: Option<CallEvent>) {
     let response = Message::parse(fail.response.clone()).ok();
     fail.q850 = response.and_then(|response| q850_of(&response)).or(fail.q850).or(cx.agenda.q850);
     if fail.late_fork.is_some() && fail.by == HangupBy::Caller {
@@ -939,7 +939,7 @@ pub(super) fn fail(cx: &mut Scope<'_>, mut fail: Fail, trigger: Option<CallEvent
 }
 
 /// Acknowledges the recorded 2xx of an outbound leg.
-pub(super) fn ack(cx: &mut Scope<'_>, leg: LegId, resend_at: Option<Millis>) {
+pub(crate) fn ack(cx: &mut Scope<'_>, leg: LegId, resend_at: Option<Millis>) {
     if cx.record.is_accepted_link(leg) {
         return;
     }
@@ -948,12 +948,12 @@ pub(super) fn ack(cx: &mut Scope<'_>, leg: LegId, resend_at: Option<Millis>) {
 }
 
 /// Returns whether a 2xx belongs to the recorded dialog of a leg.
-pub(super) fn is_recorded(record: &CallRecord, leg: LegId, success: &Message) -> bool {
+pub(crate) fn is_recorded(record: &CallRecord, leg: LegId, success: &Message) -> bool {
     record.dialog(leg).is_some_and(|dialog| tag_of(&dialog.remote) == success.to().tag)
 }
 
 /// Treats a redirect that may not be followed as a failure of the target that sent it.
-pub(super) fn not_forwarded(cx: &mut Scope<'_>, cause: Cause, trigger: CallEvent) {
+pub(crate) fn not_forwarded(cx: &mut Scope<'_>, cause: Cause, trigger: CallEvent) {
     let CallEvent::Response(LegId::Outbound(attempt), _, redirect) = &trigger else { return };
     let call = cx.record.call;
     let outcome = TransferOutcome::Rejected(cause);
@@ -965,7 +965,7 @@ pub(super) fn not_forwarded(cx: &mut Scope<'_>, cause: Cause, trigger: CallEvent
 
 /// Proposes dialing the forward that the engine has routed. If the call has changed since it asked,
 /// the failure is handled again.
-pub(super) fn on_forward_routed(
+pub(crate) fn on_forward_routed(
     cx: &mut Scope<'_>,
     unreached: Unreached,
     party: Result<Dial, Cause>,
@@ -980,7 +980,7 @@ pub(super) fn on_forward_routed(
 
 /// Goes on to the forward after one that routing or a limit has rejected. The caller does not learn
 /// why, because the cause concerns the number's owner.
-pub(super) fn skip_forward(
+pub(crate) fn skip_forward(
     cx: &mut Scope<'_>,
     fallback: Fallback,
     cause: Cause,
@@ -1000,7 +1000,7 @@ pub(super) fn skip_forward(
 
 /// Returns what to propose after a limit has rejected a change for its first target: the same for the
 /// targets after it, if there are any.
-pub(super) fn skip_full_target(cx: &Scope<'_>, rejected: CallChange) -> Option<CallChange> {
+pub(crate) fn skip_full_target(cx: &Scope<'_>, rejected: CallChange) -> Option<CallChange> {
     let record = cx.record;
     if let CallChange::Attempt(full) = rejected {
         // The rejected change did not add its new targets, so the index stays the same.
@@ -1023,7 +1023,7 @@ pub(super) fn skip_full_target(cx: &Scope<'_>, rejected: CallChange) -> Option<C
 }
 
 /// Gives up a party whose last target is at its concurrent call limit.
-pub(super) fn on_all_full(cx: &mut Scope<'_>, trigger: Option<CallEvent>) {
+pub(crate) fn on_all_full(cx: &mut Scope<'_>, trigger: Option<CallEvent>) {
     let record = cx.record;
     let cause = EndReason::TrunkFull.cause(UNAVAILABLE);
     if record.is_dialing() {
@@ -1213,7 +1213,7 @@ fn lookup_failed(
 }
 
 /// An edge proxy has lost its flow to the device (RFC 5626 section 11.5).
-pub(super) const FLOW_FAILED: u16 = 430;
+pub(crate) const FLOW_FAILED: u16 = 430;
 
 /// Identifies a registered device among a call's targets. Each redirect numbers its devices anew.
 type Device = (u8, u8);
@@ -1289,7 +1289,7 @@ fn is_udp_fallback(tcp: &Target, udp: &Target) -> bool {
 }
 
 /// Returns the peer's address if the target after this leg's is its UDP fallback.
-pub(super) fn udp_fallback(record: &CallRecord, leg: LegId) -> Option<SocketAddr> {
+pub(crate) fn udp_fallback(record: &CallRecord, leg: LegId) -> Option<SocketAddr> {
     let LegId::Outbound(attempt) = leg else { return None };
     let tried = record.target(leg)?;
     let next = record.targets.get(usize::from(attempt) + 1)?;
@@ -1308,7 +1308,7 @@ pub(crate) fn is_superseded(record: &CallRecord) -> bool {
 }
 
 /// Proposes the end of a call that was admitted without targets.
-pub(super) fn reject(cx: &mut Scope<'_>) {
+pub(crate) fn reject(cx: &mut Scope<'_>) {
     let record = cx.record;
     let (cause, reason) = rejection_of(record);
     let call = rejected_record(record, reason, cause.status);
@@ -1344,7 +1344,7 @@ pub(crate) fn rejection_of(record: &CallRecord) -> (Cause, RejectReason) {
 }
 
 /// Builds the outcome of canceled dialing.
-pub(super) fn canceled(cause: CancelCause, attempt: u16) -> Fail {
+pub(crate) fn canceled(cause: CancelCause, attempt: u16) -> Fail {
     let (by, status, reason, disposition) = match cause {
         CancelCause::Caller => (HangupBy::Caller, 487, EndReason::Canceled, Disposition::Canceled),
         CancelCause::NoAnswer => {
@@ -1400,7 +1400,7 @@ fn failed_with(cx: &Scope<'_>, failure: BranchFailure) -> Fail {
 /// Ranks a failure, lowest first (RFC 3261 section 16.7, step 6): 6xx, then the lowest class.
 /// Within a class, responses that let the caller retry come first, then the most specific. The
 /// result does not depend on the order of arrival.
-pub(super) fn rank(failure: &BranchFailure) -> (u8, u8, u16) {
+pub(crate) fn rank(failure: &BranchFailure) -> (u8, u8, u16) {
     let status = failure.status;
     let class = if status >= 600 { 0 } else { u8::try_from(status / 100).unwrap_or(u8::MAX) };
     let within = match status {

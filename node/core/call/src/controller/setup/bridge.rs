@@ -20,14 +20,14 @@ use serde::{Deserialize, Serialize};
 
 use super::dialer::is_superseded;
 use super::own_response;
-use super::scope::{CallEvent, Scope, Then, caller_tag, is_bridging};
+use crate::controller::scope::{CallEvent, Scope, Then, caller_tag, is_bridging};
 use crate::{DropReason, session_timer};
 
 const CALLER: LegId = LegId::Inbound;
 
 /// The unreplicated state of the caller's INVITE.
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub(super) struct Bridge {
+pub(crate) struct Bridge {
     /// The INVITE has no SDP.
     has_no_offer: bool,
     /// The call continues a redirected one.
@@ -47,7 +47,7 @@ pub(super) struct Bridge {
 }
 
 impl Bridge {
-    pub(super) fn start(
+    pub(crate) fn start(
         &mut self,
         cx: &mut Scope<'_>,
         invite: ReceivedRequest,
@@ -60,7 +60,7 @@ impl Bridge {
 
     /// Continues responding where a previous owner stopped. Whether its last response arrived is
     /// not replicated, so that is sent again.
-    pub(super) fn recover(
+    pub(crate) fn recover(
         &mut self,
         cx: &mut Scope<'_>,
         invite: ReceivedRequest,
@@ -86,28 +86,28 @@ impl Bridge {
         Ok(())
     }
 
-    pub(super) const fn is_successor(&self) -> bool {
+    pub(crate) const fn is_successor(&self) -> bool {
         self.is_successor
     }
 
     /// Returns whether the SDP offer is in the callee's 2xx, and the caller's ACK with the SDP
     /// answer is not yet committed.
-    pub(super) fn is_late_offer(&self, record: &CallRecord) -> bool {
+    pub(crate) fn is_late_offer(&self, record: &CallRecord) -> bool {
         self.has_no_offer && record.phase == Phase::Answered
     }
 
     /// Returns whether the caller may still lack the 2xx.
-    pub(super) fn is_unacked(&self, record: &CallRecord) -> bool {
+    pub(crate) fn is_unacked(&self, record: &CallRecord) -> bool {
         record.phase == Phase::Answered && !self.has_ack
     }
 
     /// Returns whether the callee has our ACK, and the caller must still send its own or lose the call.
-    pub(super) fn expects_ack(&self, record: &CallRecord) -> bool {
+    pub(crate) fn expects_ack(&self, record: &CallRecord) -> bool {
         self.is_unacked(record) && !self.has_no_offer && !self.is_ack_lost(record)
     }
 
     /// Handles a retransmission of the INVITE.
-    pub(super) fn on_retransmission(&mut self, cx: &mut Scope<'_>, invite: &ReceivedRequest) {
+    pub(crate) fn on_retransmission(&mut self, cx: &mut Scope<'_>, invite: &ReceivedRequest) {
         let wait = cx.agenda.caller_wait;
         let mut caller = cx.leg(CALLER);
         caller.leg.observe(invite.flow, &invite.message);
@@ -131,7 +131,7 @@ impl Bridge {
     /// Switches to the INVITE that a caller has sent over a new connection, and repeats the
     /// responses. Most stacks treat that as a new transaction (RFC 3263 section 4.3), and ignore
     /// responses to the first.
-    pub(super) fn on_restart(&mut self, cx: &mut Scope<'_>, invite: ReceivedRequest) {
+    pub(crate) fn on_restart(&mut self, cx: &mut Scope<'_>, invite: ReceivedRequest) {
         let record = cx.record;
         cx.leg(CALLER).leg.observe(invite.flow, &invite.message);
         cx.leg(CALLER).serve(Served::Invite, invite, None);
@@ -156,19 +156,19 @@ impl Bridge {
     }
 
     /// Relays a provisional response that needs no commit.
-    pub(super) fn relay_ringing(&mut self, cx: &mut Scope<'_>, attempt: u16, message: Message) {
+    pub(crate) fn relay_ringing(&mut self, cx: &mut Scope<'_>, attempt: u16, message: Message) {
         relay_to_caller(cx, attempt, &message);
         self.ringing = Some(Box::new((attempt, message)));
     }
 
-    pub(super) fn forget_ringing(&mut self) {
+    pub(crate) fn forget_ringing(&mut self) {
         self.ringing = None;
         self.early_again_at = None;
     }
 
     /// Returns the early dialog of a request if it is not yet in the record. Relayed requests are a
     /// function of the response that created it (section 12.1), so that must be committed first.
-    pub(super) fn early_to_commit(
+    pub(crate) fn early_to_commit(
         &self,
         record: &CallRecord,
         from: LegId,
@@ -189,20 +189,20 @@ impl Bridge {
     }
 
     /// Relays the committed 2xx, and retransmits it until the ACK arrives.
-    pub(super) fn on_answer(&mut self, cx: &mut Scope<'_>, success: &Message) {
+    pub(crate) fn on_answer(&mut self, cx: &mut Scope<'_>, success: &Message) {
         self.forget_ringing();
         relay_to_caller(cx, answering_target(cx.record), success);
     }
 
     /// Notes an in-dialog request, or a response to one. A PRACK refers to a provisional response, so
     /// it does not show that the 2xx has arrived.
-    pub(super) fn on_activity(&mut self, record: &CallRecord, from: LegId, method: &Method) {
+    pub(crate) fn on_activity(&mut self, record: &CallRecord, from: LegId, method: &Method) {
         self.has_used_dialog |=
             from == CALLER && record.phase == Phase::Answered && *method != Method::Prack;
     }
 
     /// Handles the caller's ACK of the 2xx. Returns the change to commit at once, if there is one.
-    pub(super) fn ack_to_commit(
+    pub(crate) fn ack_to_commit(
         &mut self,
         cx: &mut Scope<'_>,
         ack: &Message,
@@ -221,7 +221,7 @@ impl Bridge {
     }
 
     /// Records that the caller has the 2xx, as shown by its ACK or by a later message.
-    pub(super) fn mark_acked(&mut self, cx: &mut Scope<'_>) {
+    pub(crate) fn mark_acked(&mut self, cx: &mut Scope<'_>) {
         if cx.record.phase == Phase::Answered && !self.has_no_offer {
             self.has_ack = true;
             cx.leg(CALLER).leg.forget(Served::Invite);
@@ -230,36 +230,36 @@ impl Bridge {
 
     /// Returns whether the caller is assumed to have the 2xx even if no ACK arrives. The ACK for a 2xx
     /// from a lost address goes to that address, however often it is repeated.
-    pub(super) fn is_ack_lost(&self, record: &CallRecord) -> bool {
+    pub(crate) fn is_ack_lost(&self, record: &CallRecord) -> bool {
         self.has_used_dialog
             || (self.is_resumed && record.relocation_of(CALLER) != Relocation::None)
     }
 
     /// Handles the timeout of the caller's ACK. Returns whether the call must end (section
     /// 13.3.1.4).
-    pub(super) fn on_ack_missing(&mut self, cx: &mut Scope<'_>) -> bool {
+    pub(crate) fn on_ack_missing(&mut self, cx: &mut Scope<'_>) -> bool {
         if self.is_ack_lost(cx.record) {
             self.mark_acked(cx);
         }
         self.is_unacked(cx.record)
     }
 
-    pub(super) fn lazy_change(&self, record: &CallRecord) -> Option<CallChange> {
+    pub(crate) fn lazy_change(&self, record: &CallRecord) -> Option<CallChange> {
         (self.has_ack && record.phase == Phase::Answered).then(|| CallChange::AckSeen(Bytes::new()))
     }
 
-    pub(super) const fn next_timer(&self) -> Option<Millis> {
+    pub(crate) const fn next_timer(&self) -> Option<Millis> {
         self.early_again_at
     }
 
-    pub(super) fn tick(&mut self, cx: &mut Scope<'_>) {
+    pub(crate) fn tick(&mut self, cx: &mut Scope<'_>) {
         if self.early_again_at.is_some_and(|at| at <= cx.now) {
             self.relay_early_again(cx);
         }
     }
 
     /// Sends the committed provisional responses of all targets again, or our own.
-    pub(super) fn relay_early_again(&mut self, cx: &mut Scope<'_>) {
+    pub(crate) fn relay_early_again(&mut self, cx: &mut Scope<'_>) {
         let record = cx.record;
         self.early_again_at = None;
         if let Some(own) = own_response::early(record) {
@@ -282,13 +282,13 @@ fn answering_target(record: &CallRecord) -> u16 {
 }
 
 /// Returns whether the record's INVITE is the caller's, and may still need a response from us.
-pub(super) fn is_responding(record: &CallRecord) -> bool {
+pub(crate) fn is_responding(record: &CallRecord) -> bool {
     let is_unacked = record.answer.as_ref().is_none_or(|answer| !answer.response.is_empty());
     record.leg(CALLER).is_some() && is_unacked && !is_superseded(record)
 }
 
 /// Returns whether a request belongs to the early dialogs that a target's response has created.
-pub(super) fn is_in_early_dialog(
+pub(crate) fn is_in_early_dialog(
     record: &CallRecord,
     from: LegId,
     request: &Message,
@@ -300,7 +300,7 @@ pub(super) fn is_in_early_dialog(
     }
 }
 
-pub(super) fn send_trying(cx: &mut Scope<'_>) {
+pub(crate) fn send_trying(cx: &mut Scope<'_>) {
     if is_bridging(cx.record) {
         cx.leg(CALLER).respond_with(Served::Invite, 100);
         cx.agenda.caller_wait.on_response(cx.env, cx.now, false);
@@ -308,12 +308,12 @@ pub(super) fn send_trying(cx: &mut Scope<'_>) {
 }
 
 /// Returns whether a provisional response must be committed before it is relayed.
-pub(super) fn needs_commit(cx: &Scope<'_>, attempt: u16, message: &Message) -> bool {
+pub(crate) fn needs_commit(cx: &Scope<'_>, attempt: u16, message: &Message) -> bool {
     message.has_sdp() || rseq_of(cx, attempt, message).is_some()
 }
 
 /// Handles a provisional response for which [`needs_commit`] holds.
-pub(super) fn on_early_media(cx: &mut Scope<'_>, attempt: u16, message: Message) {
+pub(crate) fn on_early_media(cx: &mut Scope<'_>, attempt: u16, message: Message) {
     let record = cx.record;
     let leg = LegId::Outbound(attempt);
     let response = message.bytes().clone();
@@ -339,7 +339,7 @@ pub(super) fn on_early_media(cx: &mut Scope<'_>, attempt: u16, message: Message)
 }
 
 /// Relays a target's provisional response or 2xx to the caller.
-pub(super) fn relay_to_caller(cx: &mut Scope<'_>, attempt: u16, message: &Message) {
+pub(crate) fn relay_to_caller(cx: &mut Scope<'_>, attempt: u16, message: &Message) {
     if let Some(response) = compose(cx, attempt, message) {
         cx.leg(CALLER).respond(Served::Invite, response);
         cx.agenda.caller_wait.on_response(cx.env, cx.now, true);
@@ -347,7 +347,7 @@ pub(super) fn relay_to_caller(cx: &mut Scope<'_>, attempt: u16, message: &Messag
 }
 
 /// Builds the change that answers the caller with a target's 2xx.
-pub(super) fn answer(cx: &Scope<'_>, callee: Accepted, success: &Message) -> Option<CallChange> {
+pub(crate) fn answer(cx: &Scope<'_>, callee: Accepted, success: &Message) -> Option<CallChange> {
     let record = cx.record;
     let invite = invite_of(cx)?;
     let tag = caller_tag(record, callee.attempt, success);
@@ -363,7 +363,7 @@ pub(super) fn answer(cx: &Scope<'_>, callee: Accepted, success: &Message) -> Opt
 
 /// Sends the caller the final response of a failed call: the callee's if there is one, otherwise
 /// our own.
-pub(super) fn send_failure(cx: &mut Scope<'_>, resend_at: Option<Millis>) {
+pub(crate) fn send_failure(cx: &mut Scope<'_>, resend_at: Option<Millis>) {
     let record = cx.record;
     let Some((end, invite)) = record.end.as_ref().zip(invite_of(cx)) else { return };
     if is_superseded(record) {
@@ -390,7 +390,7 @@ pub(super) fn send_failure(cx: &mut Scope<'_>, resend_at: Option<Millis>) {
 }
 
 /// Handles the ACK of our final response. Returns whether a BYE has been waiting for it.
-pub(super) fn on_ack(cx: &mut Scope<'_>, ack: ReceivedRequest) -> bool {
+pub(crate) fn on_ack(cx: &mut Scope<'_>, ack: ReceivedRequest) -> bool {
     let mut caller = cx.leg(CALLER);
     let was_awaited =
         caller.leg.served(Served::Invite).is_some_and(|transaction| transaction.awaits_ack());
