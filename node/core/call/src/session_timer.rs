@@ -6,7 +6,7 @@
 //! missing. A new owner needs only the committed expiry time.
 //!
 //! If neither peer supports timers, no expiry is committed. The switch refreshes both sides itself
-//! and ends the call when one stops responding (`controller::liveness`).
+//! and ends the call when one stops responding (`controller::dialog::liveness`).
 //!
 //! Everything here is a function of the messages and the committed record, so every owner sends the
 //! same headers.

@@ -19,7 +19,7 @@ use holdline_sdp::{Content, SdpError, check_offer};
 use holdline_sip::message::{Builder, Message, Method, ReceivedRequest};
 use serde::{Deserialize, Serialize};
 
-use super::join::may_reoffer;
+use super::dialog::join::may_reoffer;
 use super::scope::{Scope, Then};
 use super::script;
 use super::setup::bridge;

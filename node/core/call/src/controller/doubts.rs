@@ -16,8 +16,9 @@ use holdline_model::{CallChange, Controller, Flow, LegId, LocalRequest, Millis, 
 use holdline_sip::message::{HeaderName, Message, Method};
 use serde::{Deserialize, Serialize};
 
+use super::dialog::{liveness, reinvite};
+use super::rescue;
 use super::scope::{CallEvent, Scope, Then, closing, relocation};
-use super::{liveness, reinvite, rescue};
 use crate::listing::peer_of;
 use crate::peers::PeerHealth;
 

@@ -22,12 +22,13 @@ use holdline_model::{
 use holdline_sip::message::Method;
 use serde::{Deserialize, Serialize};
 
+use super::dialog::liveness::{ProbeTerms, connections};
+use super::dialog::relay::RejectedRequests;
+use super::dialog::{budget, join};
 use super::handlers::Handlers;
-use super::liveness::{ProbeTerms, connections};
-use super::relay::RejectedRequests;
 use super::scope::metering::CallSource;
 use super::scope::{Agenda, CallLeg, Ctx, Outbox};
-use super::{Call, CallInput, budget, inherited_legs, join};
+use super::{Call, CallInput, inherited_legs};
 use crate::capacity::CapacityGuard;
 use crate::environment::Environment;
 use crate::listing::Listing;

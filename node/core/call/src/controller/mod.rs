@@ -9,24 +9,17 @@
 //! |---|---|
 //! | `answer` | when the switch itself answers or gives early media, for its own audio |
 //! | `announcement` | when a call whose rejection is announced gets that rejection |
-//! | `join` | how a party that the switch has dialed is connected (RFC 3725), and our own re-INVITEs |
-//! | `relay`, `reinvite` | how in-dialog requests pass between the two ends |
-//! | `offers` | when our SDP for such a request is committed, if the call is relayed |
-//! | `transfer` | whether a REFER is relayed or carried out, and what its sender is notified |
 //! | `orders` | whether an order of the API is accepted, and when its digits are sent |
 //! | `script` | what a programmed call does next: ask its application, dial, wait or end |
 //! | `script_audio` | when a verb that plays, collects digits or streams has ended |
 //! | `siprec` | when a session with a recorder is opened, updated or released |
 //! | `relocator` | how legs leave a lost local address |
-//! | `media` | when the relay needs further ports or a new address, and how digits are converted |
 //! | `recording` | when a recorded call moves to the relay, and when it ends for a failed recording |
-//! | `liveness` | when a peer is probed, and when it counts as gone |
 //! | `doubts` | whether a party that has fallen silent is dead |
 //! | `rescue` | when another server takes the place of a dead callee |
-//! | `budget` | when more money is reserved, and when the call ends for lack of it |
-//! | `hangup` | how the call ends |
 //! | `scope` | what every handler works with |
 //! | `setup` | dialing a party, and responding to the caller |
+//! | `dialog` | requests within the dialogs, and the end of the call |
 //!
 //! An established call that has nothing to do is kept as an [`IdleCall`]. All state of the handlers
 //! therefore derives its encoding.
@@ -38,21 +31,14 @@
 
 mod announcement;
 mod answer;
-mod budget;
+mod dialog;
 mod doubts;
 mod flags;
 mod handlers;
-mod hangup;
 mod idle;
-mod join;
-mod liveness;
 mod matching;
-mod media;
-mod offers;
 mod orders;
 mod recording;
-mod reinvite;
-mod relay;
 mod relocator;
 mod rescue;
 mod scope;
@@ -62,7 +48,6 @@ pub(crate) mod sender;
 mod setup;
 mod siprec;
 mod standalone;
-mod transfer;
 mod vacancy;
 
 use holdline_leg::reply::ErrorResponse;
@@ -81,6 +66,7 @@ use crate::capacity::CapacityGuard;
 use crate::event::rejected_record;
 use crate::rejection::Rejection as Rejected;
 use crate::{DropReason, Event, Output, Query, RejectReason, Undecided};
+use dialog::{hangup, liveness};
 use handlers::{Commit, Handlers};
 pub(crate) use idle::{IdleCall, SettledCall, has_nothing_to_resend};
 pub(crate) use orders::{over_quota, too_many_orders};

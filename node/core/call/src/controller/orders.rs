@@ -19,10 +19,10 @@ use holdline_sdp::receives_events;
 use holdline_sip::message::Method;
 use serde::{Deserialize, Serialize};
 
+use super::dialog::{media, transfer};
 use super::scope::{CallLeg, DialReason, PendingOrder, Scope, Then, relocation};
 use super::setup::bridge::Bridge;
 use super::setup::dialer;
-use super::{media, transfer};
 use crate::{Event, TransferOutcome};
 
 /// The rate at which a call accepts orders: 2 per second with a burst of 30. Each costs a commit.

@@ -14,9 +14,8 @@ use holdline_model::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::hangup;
-use super::join;
-use super::liveness::Liveness;
+use super::dialog::liveness::Liveness;
+use super::dialog::{hangup, join};
 use super::scope::{Scope, Then};
 use super::setup::bridge::Bridge;
 use crate::Event;

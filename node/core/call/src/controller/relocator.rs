@@ -21,13 +21,13 @@ use holdline_sdp::have_all_arrived;
 use holdline_sip::message::{Message, Method, Uri};
 use serde::{Deserialize, Serialize};
 
+use super::dialog::{join, reinvite};
 use super::scope::relocation::{
     is_draining, is_moving, is_planned, is_unsettled, may_return, must_leave, way_back,
 };
 use super::scope::{Scope, Then, is_bridging};
 use super::setup::bridge::Bridge;
 use super::setup::dialer;
-use super::{join, reinvite};
 use crate::media::keys;
 
 /// How long a silent peer is tried, in multiples of T1. With the time to detect the loss, its call can

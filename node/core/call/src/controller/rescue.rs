@@ -10,9 +10,9 @@ use holdline_model::{
 };
 use serde::{Deserialize, Serialize};
 
+use super::dialog::transfer;
 use super::scope::{DialReason, Scope};
 use super::setup::dialer;
-use super::transfer;
 use crate::TransferOutcome;
 
 /// A call may be what crashes the servers.

@@ -19,12 +19,12 @@ use holdline_model::{
 use holdline_sip::message::{Message, Method, ReceivedRequest};
 use serde::{Deserialize, Serialize};
 
-use super::liveness::Liveness;
+use super::dialog::liveness::Liveness;
+use super::dialog::{hangup, relay};
 use super::scope::{CallEvent, DialReason, Scope, Then};
 use super::script_audio::AudioWatch;
 use super::setup::bridge::Bridge;
 use super::setup::dialer;
-use super::{hangup, relay};
 use crate::{DropReason, Event, Output};
 
 /// The time that a request gets beyond the deadlines of its endpoint and its fallback. After that,

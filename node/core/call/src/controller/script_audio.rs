@@ -13,7 +13,7 @@ use holdline_model::{CallChange, CallRecord, LegId, Millis, Script, ScriptChange
 use holdline_sip::message::{Message, Method};
 use serde::{Deserialize, Serialize};
 
-use super::media;
+use super::dialog::media;
 use super::scope::{Scope, Then};
 use crate::Event;
 

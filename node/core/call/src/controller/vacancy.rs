@@ -15,8 +15,8 @@ use holdline_sdp::check_offer;
 use holdline_sip::message::{Builder, HeaderName, Message, Method, ReceivedRequest};
 
 use super::answer::check_own_answer;
-use super::reinvite::{self, GLARE};
-use super::relay;
+use super::dialog::reinvite::{self, GLARE};
+use super::dialog::relay;
 use super::scope::{NO_DIALOG, OVERLAPPING, Scope, TOO_MANY, Then};
 use crate::media::bad_media;
 use crate::rejection::Rejection;

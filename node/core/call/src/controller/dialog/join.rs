@@ -36,14 +36,14 @@ use holdline_sip::header::session_timer::refresh_fields;
 use holdline_sip::message::{Message, Method};
 use serde::{Deserialize, Serialize};
 
-use super::scope::{CallEvent, Scope, Then, relocation};
-use super::setup::{dialer, own_response};
+use crate::controller::scope::{CallEvent, Scope, Then, relocation};
+use crate::controller::setup::{dialer, own_response};
 use crate::media::has_ports;
 use crate::session_timer;
 
 /// The unreplicated state of our own re-INVITEs.
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub(super) struct Join {
+pub(crate) struct Join {
     /// No re-INVITE is sent before this time, because the last one crossed the peer's.
     retry_at: Option<Millis>,
     /// The leg that lacks the session interval which the other end got with its move.
@@ -51,12 +51,12 @@ pub(super) struct Join {
 }
 
 impl Join {
-    pub(super) const fn next_deadline(&self) -> Option<Millis> {
+    pub(crate) const fn next_deadline(&self) -> Option<Millis> {
         self.retry_at
     }
 
     /// Proposes the next step toward connecting the two ends. Returns `false` if there is none.
-    pub(super) fn act(&mut self, cx: &mut Scope<'_>) -> bool {
+    pub(crate) fn act(&mut self, cx: &mut Scope<'_>) -> bool {
         let record = cx.record;
         let now = cx.now;
         self.retry_at.take_if(|at| *at <= now);
@@ -80,7 +80,7 @@ impl Join {
     }
 
     /// Notes that a leg's peer has accepted its move, and with it our session interval.
-    pub(super) fn on_moved(&mut self, cx: &Scope<'_>, leg: LegId) {
+    pub(crate) fn on_moved(&mut self, cx: &Scope<'_>, leg: LegId) {
         let is_first = self.untimed != Some(leg) && session_interval(cx).is_some();
         self.untimed = cx.record.opposite(leg).filter(|_| is_first);
     }
@@ -105,7 +105,7 @@ impl Join {
     }
 
     /// Acts on the committed failure of our re-INVITE.
-    pub(super) fn on_failure(&mut self, cx: &mut Scope<'_>, leg: LegId, status: u16) {
+    pub(crate) fn on_failure(&mut self, cx: &mut Scope<'_>, leg: LegId, status: u16) {
         match status {
             481 | 408 => cx.push(CallEvent::Gone(leg, status)),
             491 | 500 => self.retry_at = Some(retry_time(cx, leg)),
@@ -116,14 +116,14 @@ impl Join {
 
 /// Returns whether our re-INVITE must wait. Only one INVITE may be in progress in a dialog (RFC 3261
 /// section 14.1).
-pub(super) fn is_busy(cx: &Scope<'_>, to: LegId) -> bool {
+pub(crate) fn is_busy(cx: &Scope<'_>, to: LegId) -> bool {
     cx.is_relaying_to(to)
         || cx.legs.iter().any(|leg| leg.served(Served::Reinvite).is_some())
         || relocation::is_moving(cx, to)
 }
 
 /// Proposes a re-INVITE of our own, whose SDP describes the peer of the leg `of`.
-pub(super) fn propose_offer(cx: &mut Scope<'_>, to: LegId, of: LegId, sdp: Bytes) {
+pub(crate) fn propose_offer(cx: &mut Scope<'_>, to: LegId, of: LegId, sdp: Bytes) {
     // The timer was negotiated between the current ends, so it does not apply to one that joins.
     let session_s = session_interval(cx).filter(|_| cx.record.opposite(to) == Some(of));
     let offer = Offer { request: cx.next_request(to), sdp, of, session_s, authorization: None };
@@ -158,7 +158,7 @@ fn next_hold_offer(record: &CallRecord) -> Option<(&LegRecord, &LegRecord)> {
 
 /// Returns when to retry a re-INVITE that crossed the peer's. The party that chose the Call-ID waits
 /// 2.1 to 4 s, the other up to 2 s (RFC 3261 section 14.1).
-pub(super) fn retry_time(cx: &Scope<'_>, leg: LegId) -> Millis {
+pub(crate) fn retry_time(cx: &Scope<'_>, leg: LegId) -> Millis {
     let least_ms = if leg == LegId::Inbound { 100 } else { 2_100 };
     cx.now.plus_ms(least_ms + mix(cx.record.call.nonce ^ cx.now.0) % 1_900)
 }
@@ -166,13 +166,13 @@ pub(super) fn retry_time(cx: &Scope<'_>, leg: LegId) -> Millis {
 /// Returns the Session-Expires interval for our re-INVITE, if the call has a session timer. Without
 /// the header, the peer would turn the timer off (RFC 4028 section 7.2). The negotiated interval is
 /// not recorded, so a longer one is used, which no Min-SE rejects in practice.
-pub(super) fn session_interval(cx: &Scope<'_>) -> Option<u32> {
+pub(crate) fn session_interval(cx: &Scope<'_>) -> Option<u32> {
     let remaining_s = cx.record.answer.as_ref()?.session_by?.since(cx.now) / 1_000;
     u32::try_from(cx.env.options.session_expires.as_secs().max(remaining_s)).ok()
 }
 
 /// Returns a leg that needs our re-INVITE, and the leg whose peer's SDP it lacks.
-pub(super) fn next_offer(record: &CallRecord) -> Option<(&LegRecord, &LegRecord)> {
+pub(crate) fn next_offer(record: &CallRecord) -> Option<(&LegRecord, &LegRecord)> {
     let end = |side: Side| record.leg(record.end_leg(side)?);
     if let (Controller::Join(side), Some(joining)) = (&record.controller, record.joining()) {
         return record.screened().is_none().then_some((end(side.other())?, joining));
@@ -203,7 +203,7 @@ pub(super) fn next_offer(record: &CallRecord) -> Option<(&LegRecord, &LegRecord)
 }
 
 /// Sends the committed re-INVITE of a leg, if it has one.
-pub(super) fn send_offer(cx: &mut Scope<'_>, leg: LegId, resend_at: Option<Millis>) {
+pub(crate) fn send_offer(cx: &mut Scope<'_>, leg: LegId, resend_at: Option<Millis>) {
     let record = cx.record;
     let Some((offer, dialog)) = record.leg(leg).and_then(LegRecord::offer).zip(record.dialog(leg))
     else {
@@ -227,7 +227,7 @@ pub(super) fn send_offer(cx: &mut Scope<'_>, leg: LegId, resend_at: Option<Milli
 }
 
 /// Handles the final response to our re-INVITE.
-pub(super) fn on_response(cx: &mut Scope<'_>, leg: LegId, kind: RequestKind, response: Message) {
+pub(crate) fn on_response(cx: &mut Scope<'_>, leg: LegId, kind: RequestKind, response: Message) {
     let record = cx.record;
     let offer = record
         .leg(leg)
@@ -257,7 +257,7 @@ pub(super) fn on_response(cx: &mut Scope<'_>, leg: LegId, kind: RequestKind, res
 }
 
 /// Proposes that our re-INVITE has failed without a response, as if with this status.
-pub(super) fn on_lost(cx: &mut Scope<'_>, leg: LegId, cseq: u32, status: u16) {
+pub(crate) fn on_lost(cx: &mut Scope<'_>, leg: LegId, cseq: u32, status: u16) {
     cx.leg(leg).leg.finish(RequestKind::Own(cseq));
     if cx.record.leg(leg).and_then(LegRecord::offer).is_some_and(|offer| offer.request.cseq == cseq)
     {
@@ -268,7 +268,7 @@ pub(super) fn on_lost(cx: &mut Scope<'_>, leg: LegId, cseq: u32, status: u16) {
 }
 
 /// Acknowledges the final response to an in-dialog INVITE that carried an offer.
-pub(super) fn finish_offer(cx: &mut Scope<'_>, leg: LegId, kind: RequestKind, response: &Message) {
+pub(crate) fn finish_offer(cx: &mut Scope<'_>, leg: LegId, kind: RequestKind, response: &Message) {
     let mut leg = cx.leg(leg);
     leg.leg.finish(kind);
     if status_of(response) < 300 {
@@ -279,7 +279,7 @@ pub(super) fn finish_offer(cx: &mut Scope<'_>, leg: LegId, kind: RequestKind, re
 }
 
 /// Stops retransmitting our re-INVITEs once the call has ended.
-pub(super) fn on_end(cx: &mut Scope<'_>) {
+pub(crate) fn on_end(cx: &mut Scope<'_>) {
     for leg in cx.legs.iter_mut() {
         let own = leg.sent().find(|(kind, method)| {
             matches!(kind, RequestKind::Own(_)) && **method == Method::Invite
@@ -298,6 +298,6 @@ fn lacks_offer(record: &CallRecord) -> Option<&LegRecord> {
 }
 
 /// Returns whether a leg can be sent a further offer of ours.
-pub(super) fn may_reoffer(leg: &LegRecord) -> bool {
+pub(crate) fn may_reoffer(leg: &LegRecord) -> bool {
     leg.offers() < limits::MAX_OFFERS && !leg.sdp.remote.is_empty()
 }

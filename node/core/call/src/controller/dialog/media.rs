@@ -14,8 +14,8 @@ use holdline_sdp::{
 use holdline_sip::message::{HeaderName, Message, Method, ReceivedRequest};
 
 use super::liveness::Liveness;
-use super::scope::{Scope, TOO_MANY, Then, relocation};
 use super::{hangup, join};
+use crate::controller::scope::{Scope, TOO_MANY, Then, relocation};
 use crate::media::{
     bad_media, check_recordable, has_ports, lacks_relay, reason_phrase, return_to_former, successor,
 };
@@ -23,14 +23,14 @@ use crate::negotiate::Negotiations;
 use crate::rejection::Rejection;
 use crate::{DropReason, RejectReason};
 
-pub(super) const NO_PORTS: Rejection =
+pub(crate) const NO_PORTS: Rejection =
     RejectReason::NoMediaPorts.with(ErrorResponse::NotAcceptable("No Media Ports"));
 
 const DTMF_RELAY: &str = "application/dtmf-relay";
 
 /// What must happen to an in-dialog request of a relayed call.
 #[derive(Debug)]
-pub(super) enum Needed {
+pub(crate) enum Needed {
     Reject(Rejection),
     /// Its offer needs ports for this many streams first.
     Streams(u8),
@@ -39,7 +39,7 @@ pub(super) enum Needed {
 }
 
 /// Returns `None` if a request can be relayed as it is.
-pub(super) fn needed(cx: &Scope<'_>, from: LegId, request: &Message) -> Option<Needed> {
+pub(crate) fn needed(cx: &Scope<'_>, from: LegId, request: &Message) -> Option<Needed> {
     let media = cx.record.media.as_deref().filter(|_| !cx.is_finished())?;
     let to = cx.record.opposite(from)?;
     if *request.method() == Method::Info {
@@ -69,7 +69,7 @@ pub(super) fn needed(cx: &Scope<'_>, from: LegId, request: &Message) -> Option<N
 }
 
 /// Returns whether a request has an offer with more streams than the call has ports.
-pub(super) fn lacks_ports(cx: &Scope<'_>, from: LegId, request: &Message) -> bool {
+pub(crate) fn lacks_ports(cx: &Scope<'_>, from: LegId, request: &Message) -> bool {
     matches!(needed(cx, from, request), Some(Needed::Streams(_)))
 }
 
@@ -77,7 +77,7 @@ pub(super) fn lacks_ports(cx: &Scope<'_>, from: LegId, request: &Message) -> boo
 ///
 /// # Errors
 /// Returns the response if that is not possible.
-pub(super) fn propose(
+pub(crate) fn propose(
     cx: &mut Scope<'_>,
     from: LegId,
     request: &ReceivedRequest,
@@ -109,7 +109,7 @@ pub(super) fn propose(
 }
 
 /// Adds a digit to those that the relay plays.
-pub(super) fn play(media: &mut CallMedia, cseq: u32, digit: Digit) {
+pub(crate) fn play(media: &mut CallMedia, cseq: u32, digit: Digit) {
     let number = media.digits.last().map_or(1, |last| last.number.saturating_add(1));
     media.digits.drain(..media.digits.len().saturating_sub(MAX_DIGITS - 1));
     media.digits.push(PlayedDigit { number, cseq, digit });
@@ -117,7 +117,7 @@ pub(super) fn play(media: &mut CallMedia, cseq: u32, digit: Digit) {
 
 /// Proposes another anchor: a new one if the call's is lost and no leg's move has taken the media along,
 /// or the former one if a peer has declined a planned move. Returns whether it did.
-pub(super) fn act(cx: &mut Scope<'_>) -> bool {
+pub(crate) fn act(cx: &mut Scope<'_>) -> bool {
     let record = cx.record;
     let env = cx.env;
     let is_relayed = record.phase == Phase::Confirmed && env.media.is_some();
@@ -154,7 +154,7 @@ fn watch(cx: &mut Scope<'_>, media: &CallMedia) -> bool {
 
 /// Handles a 2xx with which a peer accepts a planned move of the relay after it was given up. Returns
 /// whether it proposed where that peer now sends its audio.
-pub(super) fn on_late_acceptance(
+pub(crate) fn on_late_acceptance(
     cx: &mut Scope<'_>,
     id: LegId,
     kind: RequestKind,
@@ -216,7 +216,7 @@ fn has_declined_relay(cx: &Scope<'_>) -> bool {
 
 /// Ends an answered call whose SDP leaves the relay nothing to carry, or whose peer could not follow the
 /// relay, so that its silence is not billed. Returns whether it proposed anything.
-pub(super) fn end_if_unusable(cx: &mut Scope<'_>, liveness: &mut Liveness) -> bool {
+pub(crate) fn end_if_unusable(cx: &mut Scope<'_>, liveness: &mut Liveness) -> bool {
     let record = cx.record;
     // Even a silent emergency call tells the operator where the caller is.
     if record.admission.demand.is_emergency {
@@ -246,7 +246,7 @@ pub(super) fn end_if_unusable(cx: &mut Scope<'_>, liveness: &mut Liveness) -> bo
 }
 
 /// Proposes the CSeq number of the INFO for a digit that has arrived as an RTP event.
-pub(super) fn on_digit(cx: &mut Scope<'_>, digit: Digit) {
+pub(crate) fn on_digit(cx: &mut Scope<'_>, digit: Digit) {
     let record = cx.record;
     let to = digit.to;
     // A move acknowledges only our latest request, so none may follow a re-INVITE of ours.
@@ -262,7 +262,7 @@ pub(super) fn on_digit(cx: &mut Scope<'_>, digit: Digit) {
 
 /// Sends the INFO for a digit. A successor does not resend it, because a repeated digit does more
 /// harm than a missing one.
-pub(super) fn send_digit(cx: &mut Scope<'_>, request: &LocalRequest, digit: Digit) {
+pub(crate) fn send_digit(cx: &mut Scope<'_>, request: &LocalRequest, digit: Digit) {
     let signal = Digit::SYMBOLS.chars().nth(digit.event.into());
     let mut leg = cx.leg(request.to);
     leg.leg.cseq_committed();
@@ -275,7 +275,7 @@ pub(super) fn send_digit(cx: &mut Scope<'_>, request: &LocalRequest, digit: Digi
 }
 
 /// Parses the digit of an INFO. Neither format has an RFC, and both are in common use.
-pub(super) fn digit_in(info: &Message, to: LegId) -> Option<Digit> {
+pub(crate) fn digit_in(info: &Message, to: LegId) -> Option<Digit> {
     let kind = info.content_type()?;
     let body = std::str::from_utf8(info.body()).ok()?;
     let field = |name: &str| {

@@ -27,12 +27,12 @@ use serde::{Deserialize, Serialize};
 use super::join::finish_offer;
 use super::offers;
 use super::relay::{self, Relay};
-use super::scope::{CallEvent, NO_DIALOG, OVERLAPPING, Relayed, Scope, TOO_MANY, Then};
-use super::setup::bridge::Bridge;
+use crate::controller::scope::{CallEvent, NO_DIALOG, OVERLAPPING, Relayed, Scope, TOO_MANY, Then};
+use crate::controller::setup::bridge::Bridge;
 use crate::rejection::Rejection;
 use crate::{DropReason, RejectReason};
 
-pub(super) const GLARE: Rejection = RejectReason::Glare.with(ErrorResponse::Pending);
+pub(crate) const GLARE: Rejection = RejectReason::Glare.with(ErrorResponse::Pending);
 
 /// How long after a takeover a 2xx waits for its re-INVITE to be retransmitted, in multiples of T1.
 /// It covers the first four retransmissions.
@@ -40,7 +40,7 @@ const ORPHAN_T1S: u64 = 16;
 
 /// The unreplicated state of relayed re-INVITEs.
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub(super) struct Reinvites {
+pub(crate) struct Reinvites {
     /// The legs whose ACK has arrived and awaits a lazy commit.
     acked: Vec<LegId>,
     #[serde(with = "holdline_leg::absent")]
@@ -64,7 +64,7 @@ impl Held {
 
 impl Reinvites {
     /// Handles a new re-INVITE.
-    pub(super) fn on_request(
+    pub(crate) fn on_request(
         &mut self,
         cx: &mut Scope<'_>,
         relay: &mut Relay,
@@ -101,7 +101,7 @@ impl Reinvites {
     }
 
     /// Sends the committed 2xx to a re-INVITE that is not relayed.
-    pub(super) fn respond(
+    pub(crate) fn respond(
         &mut self,
         cx: &mut Scope<'_>,
         from: LegId,
@@ -121,7 +121,7 @@ impl Reinvites {
 
     /// Returns the held re-INVITE once it can be relayed. One that is in doubt is dropped when its
     /// sender has timed out.
-    pub(super) fn release(
+    pub(crate) fn release(
         &mut self,
         cx: &Scope<'_>,
         relay: &Relay,
@@ -135,7 +135,7 @@ impl Reinvites {
     }
 
     /// Rejects the held re-INVITE if `is_over` is true for its leg and CSeq number, unless it is in doubt.
-    pub(super) fn reject_held(
+    pub(crate) fn reject_held(
         &mut self,
         cx: &mut Scope<'_>,
         relay: &mut Relay,
@@ -149,7 +149,7 @@ impl Reinvites {
     }
 
     /// Handles the ACK of a re-INVITE.
-    pub(super) fn on_ack(&mut self, cx: &mut Scope<'_>, from: LegId, ack: ReceivedRequest) {
+    pub(crate) fn on_ack(&mut self, cx: &mut Scope<'_>, from: LegId, ack: ReceivedRequest) {
         let cseq = ack.message.cseq().number;
         if committed(cx, from).is_none_or(|known| known.exchange.cseq != cseq || known.is_pending())
         {
@@ -170,7 +170,7 @@ impl Reinvites {
     }
 
     /// Records that a peer has our final response, because it has accepted a later INVITE.
-    pub(super) fn mark_acked(&mut self, cx: &mut Scope<'_>, from: LegId) {
+    pub(crate) fn mark_acked(&mut self, cx: &mut Scope<'_>, from: LegId) {
         if committed(cx, from).is_some_and(|reinvite| !reinvite.is_pending())
             && !is_late_offer(cx, from)
         {
@@ -180,7 +180,7 @@ impl Reinvites {
     }
 
     /// Acts on the committed ACK of a re-INVITE. With a late offer it relays the ACK.
-    pub(super) fn on_acked(&mut self, cx: &mut Scope<'_>, from: LegId, is_late_offer: bool) {
+    pub(crate) fn on_acked(&mut self, cx: &mut Scope<'_>, from: LegId, is_late_offer: bool) {
         let Some(known) = cx.record.leg(from).and_then(LegRecord::reinvite) else { return };
         if is_late_offer {
             if served(cx, from).is_some_and(|transaction| transaction.cseq() == known.exchange.cseq)
@@ -194,7 +194,7 @@ impl Reinvites {
 
     /// Returns whether our 2xx to a leg's re-INVITE is unacknowledged. Its timeout then ends the
     /// call (section 13.3.1.4).
-    pub(super) fn is_unacked(&self, record: &CallRecord, from: LegId) -> bool {
+    pub(crate) fn is_unacked(&self, record: &CallRecord, from: LegId) -> bool {
         let known = record
             .leg(from)
             .filter(|leg| leg.state == LegState::Connected)
@@ -205,7 +205,7 @@ impl Reinvites {
 
     /// Returns the change to commit lazily, and what follows it: that a re-INVITE was acknowledged, or
     /// that it is still pending.
-    pub(super) fn lazy_change(&self, cx: &Scope<'_>) -> Option<(CallChange, Then)> {
+    pub(crate) fn lazy_change(&self, cx: &Scope<'_>) -> Option<(CallChange, Then)> {
         let is_new = |from: &&LegId| {
             cx.record
                 .leg(**from)
@@ -253,18 +253,18 @@ fn is_late_offer(cx: &Scope<'_>, from: LegId) -> bool {
 }
 
 /// Returns whether a leg's unacknowledged re-INVITE carried the SDP offer.
-pub(super) fn had_offer(record: &CallRecord, from: LegId) -> bool {
+pub(crate) fn had_offer(record: &CallRecord, from: LegId) -> bool {
     let known = record.leg(from).and_then(LegRecord::reinvite);
     known.is_some_and(|reinvite| !Sdp::in_message(&reinvite.request).is_empty())
 }
 
 /// Returns whether either end owes us the SDP answer in the ACK of a re-INVITE.
-pub(super) fn has_late_offer(cx: &Scope<'_>) -> bool {
+pub(crate) fn has_late_offer(cx: &Scope<'_>) -> bool {
     cx.legs.iter().any(|leg| is_late_offer(cx, leg.id))
 }
 
 /// Gives up a relayed re-INVITE that has no final response. Returns `false` if there is none.
-pub(super) fn fail_pending(cx: &mut Scope<'_>) -> bool {
+pub(crate) fn fail_pending(cx: &mut Scope<'_>) -> bool {
     let mut pending = cx
         .legs
         .iter()
@@ -307,7 +307,7 @@ fn check(cx: &Scope<'_>, bridge: &Bridge, from: LegId, is_in_doubt: bool) -> Opt
 
 /// Handles the CANCEL of a re-INVITE (section 9.2). It needs no commit, because a re-INVITE can
 /// always succeed despite a CANCEL.
-pub(super) fn on_cancel(cx: &mut Scope<'_>, from: LegId, cancel: &ReceivedRequest) {
+pub(crate) fn on_cancel(cx: &mut Scope<'_>, from: LegId, cancel: &ReceivedRequest) {
     let cseq = cancel.message.cseq().number;
     let branch = cancel.message.top_via().branch;
     let is_known = cx
@@ -334,7 +334,7 @@ pub(super) fn on_cancel(cx: &mut Scope<'_>, from: LegId, cancel: &ReceivedReques
 }
 
 /// Handles a response other than 100 to a re-INVITE that was relayed to `to`.
-pub(super) fn on_response(
+pub(crate) fn on_response(
     cx: &mut Scope<'_>,
     relay: &Relay,
     bridge: &mut Bridge,
@@ -443,7 +443,7 @@ fn settled(
 }
 
 /// Sends a provisional response to a committed re-INVITE: the other end's, or else a 100.
-pub(super) fn send_provisional(cx: &mut Scope<'_>, from: LegId, response: Option<&Message>) {
+pub(crate) fn send_provisional(cx: &mut Scope<'_>, from: LegId, response: Option<&Message>) {
     let relayed = served(cx, from).zip(response).and_then(|(transaction, content)| {
         relay::compose_response(cx, from, &transaction.request, content)
     });
@@ -454,7 +454,7 @@ pub(super) fn send_provisional(cx: &mut Scope<'_>, from: LegId, response: Option
 }
 
 /// Relays and acknowledges a final response that is now committed.
-pub(super) fn on_committed(
+pub(crate) fn on_committed(
     cx: &mut Scope<'_>,
     Exchange { from, to, sent_cseq, .. }: Exchange,
     response: &Message,
@@ -473,7 +473,7 @@ pub(super) fn on_committed(
 }
 
 /// Returns the change that commits the SDP answer in the ACK of a re-INVITE.
-pub(super) fn ack_to_commit(cx: &Scope<'_>, from: LegId, ack: &Message) -> Option<CallChange> {
+pub(crate) fn ack_to_commit(cx: &Scope<'_>, from: LegId, ack: &Message) -> Option<CallChange> {
     let ack = if ack.has_sdp() { ack.bytes().clone() } else { Bytes::new() };
     (is_late_offer(cx, from) && !cx.is_finished())
         .then_some(CallChange::ReinviteAcked { from, ack })
@@ -494,7 +494,7 @@ fn ack(cx: &mut Scope<'_>, known: &Reinvite, resend_at: Option<Millis>) {
 }
 
 /// Terminates the re-INVITEs of a call that has ended, normally with 487 (section 15.1.2).
-pub(super) fn on_end(cx: &mut Scope<'_>) {
+pub(crate) fn on_end(cx: &mut Scope<'_>) {
     let record = cx.record;
     let status = record
         .end
@@ -525,7 +525,7 @@ pub(super) fn on_end(cx: &mut Scope<'_>) {
 }
 
 /// Resumes the re-INVITE of a leg that a previous owner committed.
-pub(super) fn recover(
+pub(crate) fn recover(
     cx: &mut Scope<'_>,
     from: LegId,
     resend_at: Millis,

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use super::hangup;
 use super::liveness::Liveness;
-use super::scope::{Scope, Then};
+use crate::controller::scope::{Scope, Then};
 use crate::environment::Environment;
 
 /// How long a call that ran out of money during an outage waits for a response to its probes.
@@ -20,20 +20,20 @@ const VERIFY_MS: u64 = 4_000;
 
 /// The unreplicated state of a call's spending.
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub(super) struct Budget {
+pub(crate) struct Budget {
     /// When to end the call even if neither peer has responded.
     verify_by: Option<Millis>,
 }
 
 impl Budget {
-    pub(super) fn next_deadline(&self, record: &CallRecord) -> Option<Millis> {
+    pub(crate) fn next_deadline(&self, record: &CallRecord) -> Option<Millis> {
         let warn_at = record.balance_warning().and_then(|warning| warning.due_at);
         let renewals = record.reservations().iter().filter_map(Reservation::due_at);
         self.verify_by.or_else(|| renewals.chain(warn_at).min())
     }
 
     /// Proposes a renewal or the end if one is due. Returns `false` if there is nothing to do.
-    pub(super) fn act(&mut self, cx: &mut Scope<'_>, liveness: &mut Liveness) -> bool {
+    pub(crate) fn act(&mut self, cx: &mut Scope<'_>, liveness: &mut Liveness) -> bool {
         let reservations = cx.record.reservations();
         let now = cx.now;
         let Some((reason, until)) = reservations
@@ -77,7 +77,7 @@ fn is_revoked(cx: &Scope<'_>) -> bool {
 }
 
 /// Like [`is_revoked`], given the [`payers`] and the [`checked_at`] of a record.
-pub(super) fn is_any_revoked<'a>(
+pub(crate) fn is_any_revoked<'a>(
     env: &Environment,
     mut payers: impl Iterator<Item = &'a Name>,
     checked_at: u64,
@@ -87,11 +87,11 @@ pub(super) fn is_any_revoked<'a>(
 }
 
 /// Returns the tenants that pay for the time of a call.
-pub(super) fn payers(record: &CallRecord) -> impl Iterator<Item = &Name> {
+pub(crate) fn payers(record: &CallRecord) -> impl Iterator<Item = &Name> {
     record.payers().filter(|payer| payer.answered_at.is_some()).map(|payer| payer.tenant)
 }
 
 /// Returns the log index at which the reservations of a call were last checked.
-pub(super) fn checked_at(record: &CallRecord) -> u64 {
+pub(crate) fn checked_at(record: &CallRecord) -> u64 {
     record.funds.as_ref().map_or(0, |funds| funds.checked_at)
 }

@@ -12,8 +12,8 @@ use holdline_sip::message::{Message, Method, ReceivedRequest};
 use serde::{Deserialize, Serialize};
 
 use super::liveness::Liveness;
-use super::scope::{CallEvent, NO_DIALOG, Scope, Then};
-use super::setup::dialer::{self, is_superseded};
+use crate::controller::scope::{CallEvent, NO_DIALOG, Scope, Then};
+use crate::controller::setup::dialer::{self, is_superseded};
 use crate::{DropReason, Event, Unconfirmed};
 
 const MAX_RELAYED_BYE_BYTES: usize = 4 << 10;
@@ -21,15 +21,15 @@ const MAX_RELAYED_BYE_BYTES: usize = 4 << 10;
 /// The BYE or CANCEL that ends the call, whose Reason and other content are relayed. It is not
 /// replicated: a new owner sends the same transactions without that content.
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub(super) struct Hangup(#[serde(with = "holdline_leg::absent")] Option<Box<Message>>);
+pub(crate) struct Hangup(#[serde(with = "holdline_leg::absent")] Option<Box<Message>>);
 
 impl Hangup {
-    pub(super) fn request(&self) -> Option<&Message> {
+    pub(crate) fn request(&self) -> Option<&Message> {
         self.0.as_deref()
     }
 
     /// Sends the 200 to a BYE or CANCEL whose effect is now committed.
-    pub(super) fn confirm(&mut self, cx: &mut Scope<'_>, trigger: Option<CallEvent>) {
+    pub(crate) fn confirm(&mut self, cx: &mut Scope<'_>, trigger: Option<CallEvent>) {
         let Some(CallEvent::Request(leg, request)) = trigger else { return };
         cx.reply_ok(&request);
         if cx.record.side_of(leg).is_some() {
@@ -39,7 +39,7 @@ impl Hangup {
 
     /// Sends the BYE of a leg that needs one. A caller must have our 2xx first, so its BYE waits
     /// until the ACK arrives or times out, unless that ACK may have gone to a lost address.
-    pub(super) fn release(&self, cx: &mut Scope<'_>, id: LegId, resend_at: Option<Millis>) {
+    pub(crate) fn release(&self, cx: &mut Scope<'_>, id: LegId, resend_at: Option<Millis>) {
         let is_due = cx.record.leg(id).is_some_and(|leg| leg.state == LegState::Releasing)
             && !cx.record.is_notifying(id);
         let content = self.content(cx, id);
@@ -54,7 +54,7 @@ impl Hangup {
     }
 
     /// Handles the final response to our BYE.
-    pub(super) fn on_bye_response(&self, cx: &mut Scope<'_>, leg: LegId, response: &Message) {
+    pub(crate) fn on_bye_response(&self, cx: &mut Scope<'_>, leg: LegId, response: &Message) {
         // A customer could otherwise keep the carrier connected with a BYE that the carrier rejects.
         let had_content = matches!(self.content(cx, leg), Content::Relayed(_));
         let is_failure = matches!(status_of(response), 300..=407 | 409..=480 | 482..);
@@ -84,7 +84,7 @@ impl Hangup {
 }
 
 /// Handles a BYE, or the CANCEL of the initial INVITE.
-pub(super) fn on_request(cx: &mut Scope<'_>, leg: LegId, request: ReceivedRequest) {
+pub(crate) fn on_request(cx: &mut Scope<'_>, leg: LegId, request: ReceivedRequest) {
     let record = cx.record;
     let is_bye = *request.message.method() == Method::Bye;
     let cseq = request.message.cseq().number;
@@ -158,7 +158,7 @@ fn awaits_ack(cx: &Scope<'_>) -> bool {
 
 /// Handles a peer that has lost its dialog or has stopped responding (section 12.2.1.2). An early
 /// dialog is left to its INVITE transaction.
-pub(super) fn on_gone(cx: &mut Scope<'_>, liveness: &mut Liveness, leg: LegId, status: u16) {
+pub(crate) fn on_gone(cx: &mut Scope<'_>, liveness: &mut Liveness, leg: LegId, status: u16) {
     let record = cx.record;
     let is_connected = record.leg(leg).is_some_and(|leg| leg.state == LegState::Connected);
     let cause = match record.side_of(leg).filter(|_| is_connected) {
@@ -171,7 +171,7 @@ pub(super) fn on_gone(cx: &mut Scope<'_>, liveness: &mut Liveness, leg: LegId, s
 
 /// Ends an answered call that has reached its maximum duration, or whose session was not refreshed
 /// (RFC 4028 section 10). Returns whether it proposed anything.
-pub(super) fn end_if_expired(cx: &mut Scope<'_>, liveness: &mut Liveness) -> bool {
+pub(crate) fn end_if_expired(cx: &mut Scope<'_>, liveness: &mut Liveness) -> bool {
     let Some(answer) = &cx.record.answer else { return false };
     let is_due = |at: Option<Millis>| at.is_some_and(|at| at <= cx.now);
     let (by, cause) = match (is_due(answer.end_by), is_due(answer.session_by)) {
@@ -188,7 +188,7 @@ pub(super) fn end_if_expired(cx: &mut Scope<'_>, liveness: &mut Liveness) -> boo
 }
 
 /// Proposes an interim record if one is due. Returns whether it did.
-pub(super) fn record_interim(cx: &mut Scope<'_>) -> bool {
+pub(crate) fn record_interim(cx: &mut Scope<'_>) -> bool {
     let is_due = cx.record.next_interim().is_some_and(|at| at <= cx.now);
     if is_due {
         cx.propose(CallChange::Interim, Then::Nothing);
@@ -200,7 +200,7 @@ pub(super) fn record_interim(cx: &mut Scope<'_>) -> bool {
 ///
 /// Apply dates such an end back to an outage that the call has not been shown to survive. If a peer
 /// has been up since, that is therefore committed first, so that silence cannot shorten the bill.
-pub(super) fn end(
+pub(crate) fn end(
     cx: &mut Scope<'_>,
     liveness: &mut Liveness,
     by: HangupBy,
@@ -241,7 +241,7 @@ fn with_byes(cx: &mut Scope<'_>, by: HangupBy, cause: Cause, except: Option<LegI
 
 /// Returns the change that removes the legs that have left an established call, once their
 /// transactions are over. Any other call needs it only to release the money that it holds for them.
-pub(super) fn lazy_change(cx: &Scope<'_>) -> Option<CallChange> {
+pub(crate) fn lazy_change(cx: &Scope<'_>) -> Option<CallChange> {
     let record = cx.record;
     let is_busy = |id: LegId| {
         let mut sent = cx.state(id).into_iter().flat_map(|leg| leg.sent());
@@ -261,7 +261,7 @@ pub(super) fn lazy_change(cx: &Scope<'_>) -> Option<CallChange> {
 }
 
 /// Proposes that a tombstone releases the money that it holds, if that is due. Returns whether it did.
-pub(super) fn release_holds(cx: &mut Scope<'_>) -> bool {
+pub(crate) fn release_holds(cx: &mut Scope<'_>) -> bool {
     let Some(change) = lazy_change(cx).filter(|_| !cx.has_expired()) else { return false };
     cx.propose_with(change, None, Then::Nothing);
     true
@@ -269,7 +269,7 @@ pub(super) fn release_holds(cx: &mut Scope<'_>) -> bool {
 
 /// A deliberate bug for mutation tests (`holdline_model::mutant`): sends the BYEs for an expired
 /// call without committing first.
-pub(super) fn without_commit(cx: &mut Scope<'_>) {
+pub(crate) fn without_commit(cx: &mut Scope<'_>) {
     let end_by = cx.record.answer.as_ref().and_then(|answer| answer.end_by);
     if !cx.is_finished() && end_by.is_some_and(|at| at <= cx.now) {
         for leg in cx.record.ends.into_iter().flatten() {

@@ -28,11 +28,11 @@ use serde::{Deserialize, Serialize};
 
 use super::join::finish_offer;
 use super::offers;
-use super::scope::{
+use crate::controller::scope::{
     CallEvent, NO_DIALOG, OVERLAPPING, Relayed, Scope, TOO_MANY, Then, callee_dialog,
     early_response, relocation,
 };
-use super::setup::bridge::is_in_early_dialog;
+use crate::controller::setup::bridge::is_in_early_dialog;
 use crate::rejection::Rejection;
 use crate::{DropReason, RejectReason, replaces, session_timer};
 
@@ -49,44 +49,44 @@ const INFORMING: [&str; 7] =
     ["refer", "dialog", "conference", "kpml", "message-summary", "presence", "telephone-event"];
 
 /// The sender, CSeq number and response of recently rejected requests, newest first.
-pub(super) type RejectedRequests = Vec<(LegId, u32, ErrorResponse)>;
+pub(crate) type RejectedRequests = Vec<(LegId, u32, ErrorResponse)>;
 
 /// The unreplicated state of relaying.
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub(super) struct Relay {
+pub(crate) struct Relay {
     /// A response has static text, which cannot be decoded. An idle call keeps these as they are.
     #[serde(skip)]
-    pub(super) rejected: RejectedRequests,
+    pub(crate) rejected: RejectedRequests,
     /// When this owner took the call over.
     taken_over_at: Option<Millis>,
 }
 
 impl Relay {
-    pub(super) const fn taken_over(&mut self, now: Millis) {
+    pub(crate) const fn taken_over(&mut self, now: Millis) {
         self.taken_over_at = Some(now);
     }
 
     /// Returns how long ago this owner took the call over, in milliseconds.
-    pub(super) fn since_takeover(&self, now: Millis) -> Option<u64> {
+    pub(crate) fn since_takeover(&self, now: Millis) -> Option<u64> {
         self.taken_over_at.map(|at| now.since(at))
     }
 
     /// Returns whether a request may be the retransmission of one that a previous owner relayed
     /// without a commit. That is possible for 64 × T1 after a takeover.
-    pub(super) fn may_predate_takeover(&self, cx: &Scope<'_>, from: LegId, cseq: u32) -> bool {
+    pub(crate) fn may_predate_takeover(&self, cx: &Scope<'_>, from: LegId, cseq: u32) -> bool {
         let timeout_ms = cx.env.options.timers.transaction_timeout_ms();
         self.since_takeover(cx.now).is_some_and(|ms| ms < timeout_ms)
             && cx.record.dialog(from).is_none_or(|dialog| cseq > dialog.remote_cseq)
     }
 
     /// Returns whether this owner has rejected the request that is relayed with this number.
-    pub(super) fn has_rejected(&self, record: &CallRecord, to: LegId, sent_cseq: u32) -> bool {
+    pub(crate) fn has_rejected(&self, record: &CallRecord, to: LegId, sent_cseq: u32) -> bool {
         let sent = |cseq| record.dialog(to).map(|dialog| dialog.relayed_cseq(cseq));
         self.rejected.iter().any(|(from, cseq, _)| *from != to && sent(*cseq) == Some(sent_cseq))
     }
 
     /// Handles a retransmitted request. Returns `false` if the request is new.
-    pub(super) fn absorb_retransmission(
+    pub(crate) fn absorb_retransmission(
         &self,
         cx: &mut Scope<'_>,
         from: LegId,
@@ -128,7 +128,7 @@ impl Relay {
     }
 
     /// Checks the CSeq number of a new request (RFC 3261 section 12.2.2), and remembers it.
-    pub(super) fn check_order(
+    pub(crate) fn check_order(
         &self,
         cx: &mut Scope<'_>,
         from: LegId,
@@ -159,7 +159,7 @@ impl Relay {
     }
 
     /// Relays a request other than INVITE, queues it behind a commit, or rejects it.
-    pub(super) fn on_request(&mut self, cx: &mut Scope<'_>, from: LegId, request: ReceivedRequest) {
+    pub(crate) fn on_request(&mut self, cx: &mut Scope<'_>, from: LegId, request: ReceivedRequest) {
         if let Some(rejection) = check(cx, from, &request.message) {
             self.reject(cx, from, &request, rejection);
         } else if must_wait(cx, from, &request.message) {
@@ -170,7 +170,7 @@ impl Relay {
     }
 
     /// Relays a request that has passed all checks.
-    pub(super) fn send(&mut self, cx: &mut Scope<'_>, from: LegId, request: ReceivedRequest) {
+    pub(crate) fn send(&mut self, cx: &mut Scope<'_>, from: LegId, request: ReceivedRequest) {
         match cx.record.opposite(from).and_then(|to| Some((to, cx.dialog(to)?))) {
             // Checked here, because a request that has waited for a commit may skip `check`.
             Some((to, _)) if is_unbilled_message(cx, from, to, &request.message) => {
@@ -188,7 +188,7 @@ impl Relay {
     }
 
     /// Rejects a request instead of relaying it, and remembers the response for retransmissions.
-    pub(super) fn reject(
+    pub(crate) fn reject(
         &mut self,
         cx: &mut Scope<'_>,
         from: LegId,
@@ -218,7 +218,7 @@ fn is_superseded(cx: &Scope<'_>, from: LegId, request: &Message) -> bool {
 }
 
 /// Runs the checks common to all relayed requests.
-pub(super) fn check_dialogs(cx: &Scope<'_>, from: LegId, request: &Message) -> Option<Rejection> {
+pub(crate) fn check_dialogs(cx: &Scope<'_>, from: LegId, request: &Message) -> Option<Rejection> {
     let record = cx.record;
     if request.max_forwards() == Some(0) {
         return Some(RejectReason::TooManyHops.with(ErrorResponse::TooManyHops));
@@ -325,7 +325,7 @@ fn requests(cx: &Scope<'_>) -> Vec<(LegId, Served, bool)> {
 
 /// Returns whether a request must be queued: its CSeq number needs a commit, or it must follow a
 /// request of ours whose number is being committed.
-pub(super) fn must_wait(cx: &Scope<'_>, from: LegId, request: &Message) -> bool {
+pub(crate) fn must_wait(cx: &Scope<'_>, from: LegId, request: &Message) -> bool {
     let is_reserving = match cx.agenda.proposal.as_ref().map(|proposal| &proposal.command.change) {
         Some(
             CallChange::LocalRequest(request)
@@ -344,7 +344,7 @@ pub(super) fn must_wait(cx: &Scope<'_>, from: LegId, request: &Message) -> bool 
 }
 
 /// Returns the change that must be committed before a request with a high CSeq number is relayed.
-pub(super) fn cseq_to_commit(
+pub(crate) fn cseq_to_commit(
     record: &CallRecord,
     from: LegId,
     request: &Message,
@@ -361,7 +361,7 @@ pub(super) fn cseq_to_commit(
 
 /// Relays a request in `dialog`, and keeps it until its sender stops retransmitting. `rseq` is the
 /// callee's RSeq for a PRACK.
-pub(super) fn start(
+pub(crate) fn start(
     cx: &mut Scope<'_>,
     from: LegId,
     to: LegId,
@@ -423,7 +423,7 @@ fn transmit(
 }
 
 /// Handles a PRACK, which is relayed to the fork that sent the provisional response (RFC 3262).
-pub(super) fn on_prack(cx: &mut Scope<'_>, from: LegId, request: ReceivedRequest) {
+pub(crate) fn on_prack(cx: &mut Scope<'_>, from: LegId, request: ReceivedRequest) {
     let record = cx.record;
     let rack = request
         .message
@@ -461,7 +461,7 @@ pub(super) fn on_prack(cx: &mut Scope<'_>, from: LegId, request: ReceivedRequest
 }
 
 /// Returns the pending request that was relayed with this number, and its legs and numbers.
-pub(super) fn source<'a>(
+pub(crate) fn source<'a>(
     cx: &'a Scope<'_>,
     to: LegId,
     sent_cseq: u32,
@@ -477,7 +477,7 @@ pub(super) fn source<'a>(
 
 /// Handles the final response to a relayed request other than INVITE. Provisional ones are not
 /// relayed (RFC 4320).
-pub(super) fn on_response(cx: &mut Scope<'_>, to: LegId, sent_cseq: u32, response: Message) {
+pub(crate) fn on_response(cx: &mut Scope<'_>, to: LegId, sent_cseq: u32, response: Message) {
     let status = status_of(&response);
     let is_update = *response.method() == Method::Update;
     if is_challenge(status) || (status < 300 && (is_update || *response.method() == Method::Prack))
@@ -492,7 +492,7 @@ pub(super) fn on_response(cx: &mut Scope<'_>, to: LegId, sent_cseq: u32, respons
 
 /// Proposes the effect of a challenge, or of a 2xx to an UPDATE or PRACK. A response without an
 /// effect is relayed at once.
-pub(super) fn commit_response(cx: &mut Scope<'_>, to: LegId, sent_cseq: u32, response: Message) {
+pub(crate) fn commit_response(cx: &mut Scope<'_>, to: LegId, sent_cseq: u32, response: Message) {
     let record = cx.record;
     let change = match source(cx, to, sent_cseq).filter(|_| !cx.is_finished()) {
         None => None,
@@ -525,7 +525,7 @@ pub(super) fn commit_response(cx: &mut Scope<'_>, to: LegId, sent_cseq: u32, res
 
 /// Returns what the 2xx to a target refresh request changes: the remote targets of the sender and
 /// the recipient (section 12.2), and the expiry of the session.
-pub(super) fn refreshed(
+pub(crate) fn refreshed(
     cx: &Scope<'_>,
     Exchange { from, to, .. }: Exchange,
     request: &ReceivedRequest,
@@ -541,7 +541,7 @@ pub(super) fn refreshed(
 
 /// Gives up a relayed request, and tells its sender to retry. Unlike a timeout, that leaves the
 /// dialog intact (RFC 5057). Returns `false` if the request is not pending.
-pub(super) fn fail(cx: &mut Scope<'_>, to: LegId, sent_cseq: u32) -> bool {
+pub(crate) fn fail(cx: &mut Scope<'_>, to: LegId, sent_cseq: u32) -> bool {
     let failure = source(cx, to, sent_cseq).and_then(|(_, served)| {
         let ReceivedRequest { flow, message } = &served.request;
         Message::parse(reply::reject(message, *flow, ErrorResponse::Overlapping)).ok()
@@ -557,7 +557,7 @@ pub(super) fn fail(cx: &mut Scope<'_>, to: LegId, sent_cseq: u32) -> bool {
 }
 
 /// Relays a response to the sender of the request.
-pub(super) fn relay_response(cx: &mut Scope<'_>, to: LegId, sent_cseq: u32, response: &Message) {
+pub(crate) fn relay_response(cx: &mut Scope<'_>, to: LegId, sent_cseq: u32, response: &Message) {
     let composed = source(cx, to, sent_cseq).and_then(|(Exchange { from, .. }, served)| {
         Some((from, served.key, compose_response(cx, from, &served.request, response)?))
     });
@@ -567,7 +567,7 @@ pub(super) fn relay_response(cx: &mut Scope<'_>, to: LegId, sent_cseq: u32, resp
     }
 }
 
-pub(super) fn compose_response(
+pub(crate) fn compose_response(
     cx: &Scope<'_>,
     from: LegId,
     request: &ReceivedRequest,
@@ -582,7 +582,7 @@ pub(super) fn compose_response(
 ///
 /// Returns `None` if we cannot respond to the challenge, a later request has been relayed since, or
 /// the dialog is early and has no spare numbers.
-pub(super) fn renumbering(
+pub(crate) fn renumbering(
     cx: &mut Scope<'_>,
     to: LegId,
     sent_cseq: u32,
@@ -609,7 +609,7 @@ fn authorization(cx: &Scope<'_>, to: LegId, sent_cseq: u32, response: &Message) 
 
 /// Acts on a committed shift of the CSeq numbers: finishes the request to which `response` belongs,
 /// and retries it if that was a challenge.
-pub(super) fn on_renumbered(cx: &mut Scope<'_>, to: LegId, sent_cseq: u32, response: &Message) {
+pub(crate) fn on_renumbered(cx: &mut Scope<'_>, to: LegId, sent_cseq: u32, response: &Message) {
     cx.leg(to).leg.cseq_committed();
     if *response.method() == Method::Invite {
         finish_offer(cx, to, RequestKind::Relayed(sent_cseq), response);
@@ -631,7 +631,7 @@ pub(super) fn on_renumbered(cx: &mut Scope<'_>, to: LegId, sent_cseq: u32, respo
 
 /// Responds locally to the pending requests of early dialogs that have ended. The callee's
 /// responses can no longer be validated.
-pub(super) fn leave_early_dialog(cx: &mut Scope<'_>) {
+pub(crate) fn leave_early_dialog(cx: &mut Scope<'_>) {
     let error = if cx.is_finished() { ErrorResponse::NoDialog } else { ErrorResponse::Overlapping };
     for (from, key, _) in requests(cx).into_iter().filter(|(.., is_pending)| *is_pending) {
         let mut leg = cx.leg(from);

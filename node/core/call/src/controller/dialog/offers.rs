@@ -8,7 +8,7 @@ use holdline_model::{CallChange, CallRecord, Dialog, Exchange, LegId, Sdp};
 use holdline_sdp::{SdpError, inspect};
 use holdline_sip::message::{Message, Method, ReceivedRequest};
 
-use super::scope::{CallEvent, Scope, TOO_MANY, Then, Trigger};
+use crate::controller::scope::{CallEvent, Scope, TOO_MANY, Then, Trigger};
 use crate::media::bad_media;
 use crate::negotiate::Negotiations;
 use crate::rejection::Rejection;
@@ -18,7 +18,7 @@ use crate::rejection::Rejection;
 /// # Errors
 /// Returns the response if the other party can take none of its streams, or its sender may not cause a
 /// commit.
-pub(super) fn commit_first(
+pub(crate) fn commit_first(
     cx: &mut Scope<'_>,
     from: LegId,
     to: LegId,
@@ -59,7 +59,7 @@ pub(super) fn commit_first(
 }
 
 /// Returns whether our SDP for a request is committed. It has then passed the limit on changes.
-pub(super) fn is_committed(record: &CallRecord, request: &Message) -> bool {
+pub(crate) fn is_committed(record: &CallRecord, request: &Message) -> bool {
     record.media.as_deref().and_then(|media| planned(media, request_id(request)?)).is_some()
 }
 
@@ -70,7 +70,7 @@ fn planned(media: &CallMedia, id: RequestId) -> Option<&LocalSdp> {
 
 /// Returns whether a request, or an earlier one from its leg, already waits for a commit. That must not
 /// be overtaken, because the peer would then reject its lower CSeq number (RFC 3261 section 12.2.2).
-pub(super) fn has_earlier(cx: &Scope<'_>, from: LegId, cseq: u32) -> bool {
+pub(crate) fn has_earlier(cx: &Scope<'_>, from: LegId, cseq: u32) -> bool {
     cx.record.media.is_some()
         && cx.agenda.queued(cx.out, cx.record.call).any(|event| {
             let Trigger::Request(leg, ReceivedRequest { message, .. }) = event else {

@@ -38,7 +38,7 @@ use holdline_sip::message::{Address, HeaderName, Message, Method, Uri};
 use serde::{Deserialize, Serialize};
 
 use super::join;
-use super::scope::{CallEvent, Scope, Then, relocation};
+use crate::controller::scope::{CallEvent, Scope, Then, relocation};
 use crate::environment::Environment;
 use crate::media::lacks_relay;
 use crate::session_timer;
@@ -56,7 +56,7 @@ const STRANDED_INTERVAL: Duration = Duration::from_millis(2_500);
 
 /// The probing state of both ends.
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub(super) struct Liveness {
+pub(crate) struct Liveness {
     watches: [Option<Box<Watch>>; 2],
     /// The end of the outage after which the probes are verifying that the call is still up.
     verifying: Option<Millis>,
@@ -147,7 +147,7 @@ fn first_after_takeover(env: &Environment, now: Millis, nonce: u64, interval_ms:
 
 /// What [`schedule`] needs from the record of a call whose legs are not moving.
 #[derive(Clone, Debug)]
-pub(super) struct ProbeTerms {
+pub(crate) struct ProbeTerms {
     keepalives: [Keepalive; 2],
     is_refresher: bool,
 }
@@ -160,7 +160,7 @@ enum Keepalive {
 }
 
 impl ProbeTerms {
-    pub(super) fn of(record: &CallRecord) -> Self {
+    pub(crate) fn of(record: &CallRecord) -> Self {
         let keepalives = Side::BOTH.map(|side| {
             let Some(name) = record.trunk(side) else { return Keepalive::Recorded(None) };
             let mut recorded = record.terms().into_iter().flat_map(|terms| &terms.trunks);
@@ -181,7 +181,7 @@ fn unmoved_interval(cx: &Scope<'_>, side: Side) -> Option<Duration> {
 }
 
 /// Returns the local address of each side that is a trunk over TCP or TLS.
-pub(super) fn connections(record: &CallRecord) -> [Option<SocketAddr>; 2] {
+pub(crate) fn connections(record: &CallRecord) -> [Option<SocketAddr>; 2] {
     Side::BOTH.map(|side| {
         let flow = record.connected_end(side)?.path()?.flow;
         let is_trunk = record.trunk(side)?.as_str() != Target::USERS;
@@ -208,7 +208,7 @@ fn is_peers_port(dialog: &Dialog, flow: Flow) -> bool {
 }
 
 /// Handles the final response to a check.
-pub(super) fn on_checked(cx: &mut Scope<'_>, leg: LegId, flow: Flow, status: u16) {
+pub(crate) fn on_checked(cx: &mut Scope<'_>, leg: LegId, flow: Flow, status: u16) {
     if status == 481 && is_from_party(cx, leg, flow) {
         cx.push(CallEvent::Gone(leg, status));
     }
@@ -219,14 +219,14 @@ pub(super) fn on_checked(cx: &mut Scope<'_>, leg: LegId, flow: Flow, status: u16
 /// A request may have taken a connection of another agent at the peer's host, which knows no such
 /// dialog. That is to be expected of customers, who share addresses behind NAT and reconnect at
 /// different times.
-pub(super) fn is_from_party(cx: &Scope<'_>, leg: LegId, flow: Flow) -> bool {
+pub(crate) fn is_from_party(cx: &Scope<'_>, leg: LegId, flow: Flow) -> bool {
     cx.record.trunk_of(leg).is_some_and(|trunk| cx.env.is_carrier_trunk(trunk))
         || cx.record.dialog(leg).is_some_and(|dialog| is_peers_port(dialog, flow))
 }
 
 impl Liveness {
     /// Starts probing each side of a confirmed call that needs it.
-    pub(super) fn start(&mut self, cx: &Scope<'_>, is_recovered: bool) {
+    pub(crate) fn start(&mut self, cx: &Scope<'_>, is_recovered: bool) {
         for side in Side::BOTH.into_iter().filter(|_| cx.record.phase == Phase::Confirmed) {
             let Some(schedule) = schedule(cx, side) else { continue };
             let interval_ms = Millis::from(schedule.interval).0.max(1);
@@ -242,7 +242,7 @@ impl Liveness {
 
     /// Like [`Self::start`], for a call that is taken over without its record. Returns when its first
     /// probe is due.
-    pub(super) fn start_idle(
+    pub(crate) fn start_idle(
         &mut self,
         env: &Environment,
         now: Millis,
@@ -266,7 +266,7 @@ impl Liveness {
     }
 
     /// Schedules the probes that a step of a move has interrupted or made necessary.
-    pub(super) fn resume(&mut self, cx: &Scope<'_>) {
+    pub(crate) fn resume(&mut self, cx: &Scope<'_>) {
         for side in Side::BOTH {
             let latest = unmoved_interval(cx, side).map(|interval| cx.now + interval);
             let is_late = |at: Millis| latest.is_some_and(|latest| at > latest);
@@ -277,20 +277,20 @@ impl Liveness {
     }
 
     /// Stops all probes.
-    pub(super) fn stop(&mut self, cx: &mut Scope<'_>) {
+    pub(crate) fn stop(&mut self, cx: &mut Scope<'_>) {
         Side::BOTH.into_iter().for_each(|side| self.unwatch(cx, side));
     }
 
     /// Probes both sides at `at`, because a BYE may have been missed in an outage that ended at
     /// `until`.
-    pub(super) fn verify(&mut self, cx: &mut Scope<'_>, until: Millis, at: Millis) {
+    pub(crate) fn verify(&mut self, cx: &mut Scope<'_>, until: Millis, at: Millis) {
         // An outstanding probe may be about to time out because we could not receive.
         Side::BOTH.into_iter().for_each(|side| self.abandon_probe(cx, side));
         self.verify_idle(until, at);
     }
 
     /// Like [`Self::verify`], for a call that has no outstanding probe.
-    pub(super) fn verify_idle(&mut self, until: Millis, at: Millis) {
+    pub(crate) fn verify_idle(&mut self, until: Millis, at: Millis) {
         self.verifying = Some(until);
         for side in Side::BOTH {
             let watch = side.of_mut(&mut self.watches).get_or_insert_default();
@@ -304,7 +304,7 @@ impl Liveness {
     }
 
     /// Schedules a check of the given sides.
-    pub(super) fn check(&mut self, sides: [bool; 2], at: Millis) {
+    pub(crate) fn check(&mut self, sides: [bool; 2], at: Millis) {
         for side in Side::BOTH.into_iter().filter(|side| *side.of(&sides)) {
             if let Some(watch) = self.watch(side) {
                 watch.check_at = Some(at);
@@ -313,7 +313,7 @@ impl Liveness {
     }
 
     /// Returns whether a request to a leg is a check.
-    pub(super) fn is_check(&self, leg: LegId, kind: RequestKind) -> bool {
+    pub(crate) fn is_check(&self, leg: LegId, kind: RequestKind) -> bool {
         let mut checks = self.watches.iter().flatten().filter_map(|watch| watch.checked);
         checks.any(|(to, cseq)| to == leg && kind == RequestKind::Own(cseq))
     }
@@ -341,7 +341,7 @@ impl Liveness {
     }
 
     /// Records that a peer has used its dialog, which is as good as a response to a probe.
-    pub(super) fn mark_active(&mut self, record: &CallRecord, leg: LegId) {
+    pub(crate) fn mark_active(&mut self, record: &CallRecord, leg: LegId) {
         if let Some(watch) = record.side_of(leg).and_then(|side| self.watch(side)) {
             watch.is_active = true;
             watch.missed = 0;
@@ -349,20 +349,20 @@ impl Liveness {
     }
 
     /// Notes that an end is vacant or silent. It shows nothing, so the other one alone verifies the call.
-    pub(super) fn stop_verifying(&mut self, side: Side) {
+    pub(crate) fn stop_verifying(&mut self, side: Side) {
         let probing = self.watch(side).filter(|watch| watch.verification == Verification::Probing);
         probing.into_iter().for_each(|watch| watch.verification = Verification::Silent);
     }
 
     /// Returns whether a side has shown since the last outage that it still has its dialog.
-    pub(super) fn is_up(&self, side: Side) -> bool {
+    pub(crate) fn is_up(&self, side: Side) -> bool {
         side.of(&self.watches)
             .as_ref()
             .is_none_or(|watch| watch.is_active || watch.verification == Verification::Alive)
     }
 
     /// Proposes that the call has survived the outage if either side is up. Returns whether it did.
-    pub(super) fn confirm_survival(&mut self, cx: &mut Scope<'_>) -> bool {
+    pub(crate) fn confirm_survival(&mut self, cx: &mut Scope<'_>) -> bool {
         let is_mute = cx.record.ends.into_iter().flatten().any(|leg| lacks_relay(cx.record, leg));
         let is_up = !is_mute && Side::BOTH.into_iter().any(|side| self.is_up(side));
         let Some(until) = self.verifying.take_if(|_| is_up) else { return false };
@@ -375,7 +375,7 @@ impl Liveness {
         true
     }
 
-    pub(super) fn next_deadline(&self, record: &CallRecord) -> Option<Millis> {
+    pub(crate) fn next_deadline(&self, record: &CallRecord) -> Option<Millis> {
         let watches = self.watches.iter().flatten();
         let deadlines =
             watches.flat_map(|watch| [watch.probe_at, watch.silent_at, watch.check_at]).flatten();
@@ -384,7 +384,7 @@ impl Liveness {
 
     /// Concludes a verification, or proposes the CSeq number for a probe that is due. Returns
     /// `false` if there is nothing to do.
-    pub(super) fn act_on_deadline(&mut self, cx: &mut Scope<'_>) -> bool {
+    pub(crate) fn act_on_deadline(&mut self, cx: &mut Scope<'_>) -> bool {
         for side in Side::BOTH {
             let due =
                 self.watch(side).and_then(|watch| watch.silent_at.take_if(|at| *at <= cx.now));
@@ -471,7 +471,7 @@ impl Liveness {
     }
 
     /// Sends a probe whose CSeq number is now committed.
-    pub(super) fn send_probe(
+    pub(crate) fn send_probe(
         &mut self,
         cx: &mut Scope<'_>,
         LocalRequest { to, cseq, .. }: LocalRequest,
@@ -496,7 +496,7 @@ impl Liveness {
     }
 
     /// Handles the final response to a probe.
-    pub(super) fn on_response(
+    pub(crate) fn on_response(
         &mut self,
         cx: &mut Scope<'_>,
         leg: LegId,
@@ -531,7 +531,7 @@ impl Liveness {
         }
     }
 
-    pub(super) fn on_timeout(&mut self, cx: &mut Scope<'_>, leg: LegId) {
+    pub(crate) fn on_timeout(&mut self, cx: &mut Scope<'_>, leg: LegId) {
         let Some((side, watch)) =
             cx.record.side_of(leg).and_then(|side| Some((side, self.watch(side)?)))
         else {
@@ -612,7 +612,7 @@ impl Liveness {
 }
 
 /// Handles a 2xx to our session refresh, which may change the remote target (RFC 3311 section 5.1).
-pub(super) fn on_refreshed(cx: &mut Scope<'_>, leg: LegId, response: &Message) {
+pub(crate) fn on_refreshed(cx: &mut Scope<'_>, leg: LegId, response: &Message) {
     if let Some(target) = cx.new_target(leg, response, None).filter(|_| !cx.is_finished()) {
         cx.propose(CallChange::Retargeted { leg, target: Box::new(target) }, Then::Nothing);
     }

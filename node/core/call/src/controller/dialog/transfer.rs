@@ -32,9 +32,11 @@ use serde::{Deserialize, Serialize};
 use super::hangup;
 use super::liveness::Liveness;
 use super::relay::{self, Relay};
-use super::scope::{CallEvent, DialReason, NO_DIALOG, Referred, Scope, TOO_MANY, Then, relocation};
-use super::setup::bridge::Bridge;
-use super::setup::dialer;
+use crate::controller::scope::{
+    CallEvent, DialReason, NO_DIALOG, Referred, Scope, TOO_MANY, Then, relocation,
+};
+use crate::controller::setup::bridge::Bridge;
+use crate::controller::setup::dialer;
 use crate::rejection::Rejection;
 use crate::replaces::{self, DialogLookup as _};
 use crate::{DropReason, Event, RejectReason, TransferOutcome, link, referral};
@@ -49,7 +51,7 @@ const PENDING: Rejection = RejectReason::Overlapping.with(ErrorResponse::Pending
 
 /// The unreplicated state of transfers.
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub(super) struct Transfers {
+pub(crate) struct Transfers {
     /// The INVITE of a link whose outcome is not yet known.
     #[serde(with = "holdline_leg::absent")]
     link: Option<Box<(LegId, ReceivedRequest)>>,
@@ -61,7 +63,7 @@ impl Transfers {
     /// Continues notifying where a previous owner stopped. If that never got to a NOTIFY, it may not
     /// have sent the 202 either, which the NOTIFYs and the BYE must not overtake. The transferor then
     /// retransmits within T2.
-    pub(super) fn recover(&mut self, cx: &mut Scope<'_>, resend_at: Millis) {
+    pub(crate) fn recover(&mut self, cx: &mut Scope<'_>, resend_at: Millis) {
         let timers = cx.env.options.timers;
         let is_new = |referral: &Referral| {
             referral.is_open && referral.notified == 0 && referral.notice.is_none()
@@ -73,17 +75,17 @@ impl Transfers {
     }
 
     /// Notes that the 202 has been sent again.
-    pub(super) const fn on_accepted(&mut self) {
+    pub(crate) const fn on_accepted(&mut self) {
         self.notify_at = None;
     }
 
-    pub(super) const fn next_deadline(&self) -> Option<Millis> {
+    pub(crate) const fn next_deadline(&self) -> Option<Millis> {
         self.notify_at
     }
 
     /// Handles the INVITE of a link, or its retransmission. It gets no provisional response, so it is
     /// retransmitted until any owner knows the outcome.
-    pub(super) fn on_link(
+    pub(crate) fn on_link(
         &mut self,
         cx: &mut Scope<'_>,
         bridge: &Bridge,
@@ -126,7 +128,7 @@ impl Transfers {
 
     /// Proposes the next NOTIFY, or the end of a call that has lost its transferor in vain. Returns
     /// `false` if there is nothing to propose.
-    pub(super) fn act(&mut self, cx: &mut Scope<'_>, liveness: &mut Liveness) -> bool {
+    pub(crate) fn act(&mut self, cx: &mut Scope<'_>, liveness: &mut Liveness) -> bool {
         self.answer_link(cx);
         self.notify_at.take_if(|at| *at <= cx.now);
         let record = cx.record;
@@ -188,7 +190,7 @@ fn is_user(cx: &Scope<'_>, leg: LegId) -> bool {
 }
 
 /// Handles a new REFER from an end of the call. Returns it if it is to be relayed.
-pub(super) fn on_refer(
+pub(crate) fn on_refer(
     cx: &mut Scope<'_>,
     relay: &mut Relay,
     from: LegId,
@@ -236,7 +238,7 @@ fn needs_switch(cx: &Scope<'_>, from: LegId, refer: &Message) -> bool {
 
 /// Carries out a REFER that was relayed to `to`, if `status` shows that this peer does not take it.
 /// Returns `false` if the response is to be relayed instead.
-pub(super) fn on_declined(
+pub(crate) fn on_declined(
     cx: &mut Scope<'_>,
     relay: &mut Relay,
     to: LegId,
@@ -273,7 +275,7 @@ fn carry_out(cx: &mut Scope<'_>, relay: &mut Relay, from: LegId, request: Receiv
 }
 
 /// Proposes dialing the target of a REFER, or rejects it.
-pub(super) fn on_routed(
+pub(crate) fn on_routed(
     cx: &mut Scope<'_>,
     relay: &mut Relay,
     bridge: &mut Bridge,
@@ -326,7 +328,7 @@ pub(super) fn on_routed(
 }
 
 /// Returns whether a request is the REFER that has been accepted.
-pub(super) fn is_accepted(record: &CallRecord, leg: LegId, request: &Message) -> bool {
+pub(crate) fn is_accepted(record: &CallRecord, leg: LegId, request: &Message) -> bool {
     let is_it = |referral: &Referral| {
         (referral.leg, referral.refer.cseq) == (leg, request.cseq().number)
             && *request.method() == Method::Refer
@@ -335,7 +337,7 @@ pub(super) fn is_accepted(record: &CallRecord, leg: LegId, request: &Message) ->
 }
 
 /// Sends the 202 if a request is the REFER that has been accepted.
-pub(super) fn send_accepted(cx: &mut Scope<'_>, leg: LegId, request: &ReceivedRequest) {
+pub(crate) fn send_accepted(cx: &mut Scope<'_>, leg: LegId, request: &ReceivedRequest) {
     let record = cx.record;
     if !is_accepted(record, leg, &request.message) {
         return;
@@ -351,7 +353,7 @@ pub(super) fn send_accepted(cx: &mut Scope<'_>, leg: LegId, request: &ReceivedRe
 }
 
 /// Sends the committed NOTIFY, if there is one (RFC 3515 section 2.4.5).
-pub(super) fn send_notify(cx: &mut Scope<'_>, resend_at: Option<Millis>) {
+pub(crate) fn send_notify(cx: &mut Scope<'_>, resend_at: Option<Millis>) {
     let record = cx.record;
     let Some((referral, notice)) =
         record.referral().and_then(|referral| Some((referral, referral.notice?)))
@@ -375,7 +377,7 @@ pub(super) fn send_notify(cx: &mut Scope<'_>, resend_at: Option<Millis>) {
 }
 
 /// Proposes the outcome of our NOTIFY with this CSeq number.
-pub(super) fn on_notified(cx: &mut Scope<'_>, leg: LegId, cseq: u32, status: u16) {
+pub(crate) fn on_notified(cx: &mut Scope<'_>, leg: LegId, cseq: u32, status: u16) {
     let notice =
         cx.record.referral().and_then(|referral| referral.notice).filter(|_| !cx.is_finished());
     if notice.is_some_and(|notice| (notice.request.to, notice.request.cseq) == (leg, cseq)) {
@@ -383,12 +385,12 @@ pub(super) fn on_notified(cx: &mut Scope<'_>, leg: LegId, cseq: u32, status: u16
     }
 }
 
-pub(super) fn report(cx: &mut Scope<'_>, kind: TransferKind, outcome: TransferOutcome) {
+pub(crate) fn report(cx: &mut Scope<'_>, kind: TransferKind, outcome: TransferOutcome) {
     cx.out.event(Event::Transfer { call: cx.record.call, kind, outcome });
 }
 
 /// Returns whether the target of a REFER, of an order or of a rescue is being dialed or joined.
-pub(super) fn is_in_progress(record: &CallRecord) -> bool {
+pub(crate) fn is_in_progress(record: &CallRecord) -> bool {
     let is_referred = record.referral().is_some_and(|referral| referral.outcome.is_none());
     record.is_dialing() && (is_referred || own_party(record).is_some())
 }
@@ -401,7 +403,7 @@ fn own_party(record: &CallRecord) -> Option<&ChargedParty> {
 }
 
 /// Reports how the transfer that was in progress has ended.
-pub(super) fn report_outcome(cx: &mut Scope<'_>) {
+pub(crate) fn report_outcome(cx: &mut Scope<'_>) {
     let is_referred =
         || matches!(cx.record.referral().and_then(|referral| referral.outcome), Some(..300));
     let party = own_party(cx.record);
