@@ -1,5 +1,5 @@
 //! Watches the trunks and phones that have established calls, with one OPTIONS outside a dialog for all
-//! calls of a peer. What it finds is only a reason to ask within a call (`controller::doubts`).
+//! calls of a peer. What it finds is only a reason to ask within a call (`controller::failover::doubts`).
 //!
 //! The calls of a peer that stops responding are all asked about. A trunk that has restarted between two
 //! probes responds, but has lost its dialogs, so its oldest call is asked about from time to time. Each

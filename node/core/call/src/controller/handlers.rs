@@ -21,11 +21,11 @@ use super::dialog::reinvite::{self, Reinvites};
 use super::dialog::relay::{self, Relay};
 use super::dialog::transfer::{self, Transfers};
 use super::dialog::{media, offers};
-use super::doubts::Doubts;
+use super::failover::doubts::Doubts;
+use super::failover::relocator::{self, Relocator};
+use super::failover::rescue;
 use super::orders::{self, Orders};
 use super::recording::RecordingWatch;
-use super::relocator::{self, Relocator};
-use super::rescue;
 use super::scope::{
     CallEvent, CallLeg, NO_DIALOG, OVERLAPPING, Proposal, Scope, is_bridging, relocation,
 };

@@ -348,7 +348,7 @@ fn is_settled(record: &CallRecord) -> bool {
         && !record.script().is_some_and(super::script::uses_audio)
         && record.pending_digits().next().is_none()
         && !record.uses_siprec()
-        && super::rescue::abandoned_callee(record).is_none()
+        && super::failover::rescue::abandoned_callee(record).is_none()
         && !super::recording::needs_watch(record)
         && join::next_offer(record).is_none()
         && holdline_sdp::unusable(record).is_none()

@@ -13,13 +13,11 @@
 //! | `script` | what a programmed call does next: ask its application, dial, wait or end |
 //! | `script_audio` | when a verb that plays, collects digits or streams has ended |
 //! | `siprec` | when a session with a recorder is opened, updated or released |
-//! | `relocator` | how legs leave a lost local address |
 //! | `recording` | when a recorded call moves to the relay, and when it ends for a failed recording |
-//! | `doubts` | whether a party that has fallen silent is dead |
-//! | `rescue` | when another server takes the place of a dead callee |
 //! | `scope` | what every handler works with |
 //! | `setup` | dialing a party, and responding to the caller |
 //! | `dialog` | requests within the dialogs, and the end of the call |
+//! | `failover` | the loss of our address or of a party |
 //!
 //! An established call that has nothing to do is kept as an [`IdleCall`]. All state of the handlers
 //! therefore derives its encoding.
@@ -32,15 +30,13 @@
 mod announcement;
 mod answer;
 mod dialog;
-mod doubts;
+mod failover;
 mod flags;
 mod handlers;
 mod idle;
 mod matching;
 mod orders;
 mod recording;
-mod relocator;
-mod rescue;
 mod scope;
 mod script;
 mod script_audio;

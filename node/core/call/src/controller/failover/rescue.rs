@@ -10,10 +10,10 @@ use holdline_model::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::dialog::transfer;
-use super::scope::{DialReason, Scope};
-use super::setup::dialer;
 use crate::TransferOutcome;
+use crate::controller::dialog::transfer;
+use crate::controller::scope::{DialReason, Scope};
+use crate::controller::setup::dialer;
 
 /// A call may be what crashes the servers.
 const MAX_RESCUES: usize = 2;
@@ -23,7 +23,7 @@ const RETRY_AFTER_MS: u64 = 2_000;
 
 /// When the servers for a rescue are next looked for.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
-pub(super) struct Schedule {
+pub(crate) struct Schedule {
     /// The call's turn among those of its trunk.
     turn: Option<Millis>,
     tried_at: Option<Millis>,
@@ -32,7 +32,7 @@ pub(super) struct Schedule {
 impl Schedule {
     /// Has the engine look for servers if that is due. Returns `false` once that has been tried, and the
     /// call `is_late` for another try.
-    pub(super) fn request(&mut self, cx: &mut Scope<'_>, leg: LegId, is_late: bool) -> bool {
+    pub(crate) fn request(&mut self, cx: &mut Scope<'_>, leg: LegId, is_late: bool) -> bool {
         let now = cx.now;
         if is_late && self.tried_at.is_some() {
             return false;
@@ -49,13 +49,13 @@ impl Schedule {
         true
     }
 
-    pub(super) fn next_at(&self) -> Millis {
+    pub(crate) fn next_at(&self) -> Millis {
         self.turn.or(self.tried_at.map(|at| at.plus_ms(RETRY_AFTER_MS))).unwrap_or_default()
     }
 }
 
 /// Returns whether another server may take the place of a leg's peer now.
-pub(super) fn is_possible(cx: &Scope<'_>, leg: LegId) -> bool {
+pub(crate) fn is_possible(cx: &Scope<'_>, leg: LegId) -> bool {
     let record = cx.record;
     // The price of a party ends with that party, and a second one would cost its minimum again.
     let has_own_price =
@@ -75,7 +75,7 @@ pub(super) fn is_possible(cx: &Scope<'_>, leg: LegId) -> bool {
 }
 
 /// Returns the callee, and when it was taken for dead, if it has not been replaced since.
-pub(super) fn abandoned_callee(record: &CallRecord) -> Option<(LegId, Millis)> {
+pub(crate) fn abandoned_callee(record: &CallRecord) -> Option<(LegId, Millis)> {
     let party = record.last_rescue()?;
     let leg = record.connected_end(Side::Callee)?.id;
     let is_earlier = matches!(leg, LegId::Outbound(index) if index < party.tried.start);
@@ -83,7 +83,7 @@ pub(super) fn abandoned_callee(record: &CallRecord) -> Option<(LegId, Millis)> {
 }
 
 /// Proposes dialing the servers that the engine has found.
-pub(super) fn on_routed(cx: &mut Scope<'_>, leg: LegId, party: Result<Dial, Cause>) {
+pub(crate) fn on_routed(cx: &mut Scope<'_>, leg: LegId, party: Result<Dial, Cause>) {
     match party {
         Ok(party) if is_possible(cx, leg) => dialer::dial(cx, party, DialReason::Rescue),
         Ok(_) => {}

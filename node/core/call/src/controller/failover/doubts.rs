@@ -16,9 +16,9 @@ use holdline_model::{CallChange, Controller, Flow, LegId, LocalRequest, Millis, 
 use holdline_sip::message::{HeaderName, Message, Method};
 use serde::{Deserialize, Serialize};
 
-use super::dialog::{liveness, reinvite};
 use super::rescue;
-use super::scope::{CallEvent, Scope, Then, closing, relocation};
+use crate::controller::dialog::{liveness, reinvite};
+use crate::controller::scope::{CallEvent, Scope, Then, closing, relocation};
 use crate::listing::peer_of;
 use crate::peers::PeerHealth;
 
@@ -52,7 +52,7 @@ const LATER_CHECKS_MS: u64 = 1_000;
 
 /// The ends of a call that have been doubted.
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub(super) struct Doubts(Vec<Party>);
+pub(crate) struct Doubts(Vec<Party>);
 
 #[derive(Debug, Serialize, Deserialize)]
 struct Party {
@@ -106,14 +106,14 @@ enum Audio {
 
 impl Doubts {
     /// Goes on doubting a callee that a previous owner has tried to replace.
-    pub(super) fn recover(&mut self, cx: &Scope<'_>) {
+    pub(crate) fn recover(&mut self, cx: &Scope<'_>) {
         if let Some((leg, since)) = rescue::abandoned_callee(cx.record) {
             let check_at = cx.now.plus_ms(LATER_CHECKS_MS);
             self.party(leg).doubt = Some(Doubt { check_at, ..Doubt::new(cx.now, since) });
         }
     }
 
-    pub(super) fn on_silence(&mut self, cx: &mut Scope<'_>, silence: Silence) {
+    pub(crate) fn on_silence(&mut self, cx: &mut Scope<'_>, silence: Silence) {
         let Silence { leg, idle_ms, packets } = silence;
         if health_of(cx, leg).is_none() {
             return;
@@ -130,7 +130,7 @@ impl Doubts {
     }
 
     /// Doubts the ends whose peer is at `flow`, and was last known to have them at `since`.
-    pub(super) fn on_peer_doubted(&mut self, cx: &Scope<'_>, flow: Flow, since: Millis) {
+    pub(crate) fn on_peer_doubted(&mut self, cx: &Scope<'_>, flow: Flow, since: Millis) {
         for leg in cx.record.ends.into_iter().flatten() {
             if peer_of(cx.record, leg) != Some(flow) {
                 continue;
@@ -145,7 +145,7 @@ impl Doubts {
     }
 
     /// Notes a request or a final response from a party.
-    pub(super) fn on_message(&mut self, cx: &mut Scope<'_>, leg: LegId, message: &Message) {
+    pub(crate) fn on_message(&mut self, cx: &mut Scope<'_>, leg: LegId, message: &Message) {
         if let Some(party) = self.0.iter_mut().find(|party| party.leg == leg)
             && !matches!(message.status(), Some(..200 | 408 | 430 | 481))
         {
@@ -153,17 +153,17 @@ impl Doubts {
         }
     }
 
-    pub(super) fn is_question(&self, leg: LegId, kind: RequestKind) -> bool {
+    pub(crate) fn is_question(&self, leg: LegId, kind: RequestKind) -> bool {
         let is_it = |party: &Party| party.question.map(RequestKind::Own) == Some(kind);
         self.0.iter().any(|party| party.leg == leg && is_it(party))
     }
 
-    pub(super) fn is_doubted(&self, leg: LegId) -> bool {
+    pub(crate) fn is_doubted(&self, leg: LegId) -> bool {
         self.0.iter().any(|party| party.leg == leg && party.doubt.is_some())
     }
 
     /// Sends a question whose CSeq number is now committed, unless its doubt has ended meanwhile.
-    pub(super) fn send(&self, cx: &mut Scope<'_>, LocalRequest { to, cseq, .. }: LocalRequest) {
+    pub(crate) fn send(&self, cx: &mut Scope<'_>, LocalRequest { to, cseq, .. }: LocalRequest) {
         cx.leg(to).leg.cseq_committed();
         let Some(dialog) = cx.record.dialog(to).filter(|_| self.is_doubted(to)) else { return };
         let request = Request::new(RequestKind::Own(cseq), Method::Options, Content::Empty);
@@ -172,7 +172,7 @@ impl Doubts {
     }
 
     /// Handles the final response to a question.
-    pub(super) fn on_response(
+    pub(crate) fn on_response(
         &mut self,
         cx: &mut Scope<'_>,
         leg: LegId,
@@ -197,18 +197,18 @@ impl Doubts {
     }
 
     /// Ends all doubts, because the call has ended.
-    pub(super) fn stop(&mut self, cx: &mut Scope<'_>) {
+    pub(crate) fn stop(&mut self, cx: &mut Scope<'_>) {
         for party in &mut self.0 {
             party.acquit(cx);
         }
     }
 
-    pub(super) fn next_deadline(&self) -> Option<Millis> {
+    pub(crate) fn next_deadline(&self) -> Option<Millis> {
         self.0.iter().filter_map(|party| Some(party.doubt.as_ref()?.check_at)).min()
     }
 
     /// Looks at the doubts that are due. Returns whether that has led to a proposal or an event.
-    pub(super) fn act(&mut self, cx: &mut Scope<'_>) -> bool {
+    pub(crate) fn act(&mut self, cx: &mut Scope<'_>) -> bool {
         let now = cx.now;
         let is_due = |party: &Party| party.doubt.is_some_and(|doubt| doubt.check_at <= now);
         self.0.iter_mut().any(|party| is_due(party) && party.check(cx))

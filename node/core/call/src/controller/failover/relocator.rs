@@ -21,13 +21,13 @@ use holdline_sdp::have_all_arrived;
 use holdline_sip::message::{Message, Method, Uri};
 use serde::{Deserialize, Serialize};
 
-use super::dialog::{join, reinvite};
-use super::scope::relocation::{
+use crate::controller::dialog::{join, reinvite};
+use crate::controller::scope::relocation::{
     is_draining, is_moving, is_planned, is_unsettled, may_return, must_leave, way_back,
 };
-use super::scope::{Scope, Then, is_bridging};
-use super::setup::bridge::Bridge;
-use super::setup::dialer;
+use crate::controller::scope::{Scope, Then, is_bridging};
+use crate::controller::setup::bridge::Bridge;
+use crate::controller::setup::dialer;
 use crate::media::keys;
 
 /// How long a silent peer is tried, in multiples of T1. With the time to detect the loss, its call can
@@ -68,7 +68,7 @@ const MAX_FLOWS_TRIED: u8 = 4;
 
 /// The unreplicated state of a call that uses a lost address.
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub(super) struct Relocator {
+pub(crate) struct Relocator {
     /// The moves of both ends. They exist only while one of them has to move or is unreachable.
     moves: Option<Box<[Move; 2]>>,
     /// When to give up the INVITEs that involve a dead address.
@@ -113,18 +113,18 @@ struct Move {
 
 impl Relocator {
     /// Returns whether a leg has yet to leave a lost address, or is unreachable.
-    pub(super) const fn has_moves(&self) -> bool {
+    pub(crate) const fn has_moves(&self) -> bool {
         self.moves.is_some()
     }
 
-    pub(super) fn next_deadline(&self) -> Option<Millis> {
+    pub(crate) fn next_deadline(&self) -> Option<Millis> {
         let moves = self.moves.iter().flat_map(|moves| moves.iter());
         let tail = self.tail.as_ref().map(|tail| tail.check_at);
         moves.filter_map(|relocation| relocation.wake_at).chain(self.redial_at).chain(tail).min()
     }
 
     /// Proposes the next step of a move. Returns `false` if there is none.
-    pub(super) fn act(&mut self, cx: &mut Scope<'_>, bridge: &Bridge) -> bool {
+    pub(crate) fn act(&mut self, cx: &mut Scope<'_>, bridge: &Bridge) -> bool {
         let record = cx.record;
         if !is_dialing_cut(cx) {
             self.redial_at = None;
@@ -198,7 +198,7 @@ impl Relocator {
     }
 
     /// Starts afresh with a leg whose new path or outcome is committed.
-    pub(super) fn on_relocated(&mut self, cx: &Scope<'_>, leg: LegId, reached: Relocation) {
+    pub(crate) fn on_relocated(&mut self, cx: &Scope<'_>, leg: LegId, reached: Relocation) {
         let Some(state) = self.state(cx.record, leg) else { return };
         // A relayed call may have no audio, so further flows prolong its move only a little.
         let is_limited = reached == Relocation::Pending && cx.record.media.is_some();
@@ -215,14 +215,14 @@ impl Relocator {
     }
 
     /// Starts afresh with a leg whose peer has accepted the re-INVITE.
-    pub(super) fn on_accepted(&mut self, record: &CallRecord, leg: LegId) {
+    pub(crate) fn on_accepted(&mut self, record: &CallRecord, leg: LegId) {
         if let Some(state) = self.state(record, leg) {
             *state = Move::default();
         }
     }
 
     /// Decides whether a re-INVITE that has failed is retried. 408 stands for silence.
-    pub(super) fn on_failure(&mut self, cx: &Scope<'_>, leg: LegId, status: u16) {
+    pub(crate) fn on_failure(&mut self, cx: &Scope<'_>, leg: LegId, status: u16) {
         let Some(state) = self.state(cx.record, leg) else { return };
         state.is_rejected = status != 408;
         match status {
@@ -242,7 +242,7 @@ impl Relocator {
     }
 
     /// Handles a flow on which a request, or the response to a probe, has arrived from a leg's peer.
-    pub(super) fn on_seen(&mut self, cx: &mut Scope<'_>, leg: LegId, came: Flow) {
+    pub(crate) fn on_seen(&mut self, cx: &mut Scope<'_>, leg: LegId, came: Flow) {
         let record = cx.record;
         let is_up = record.answer.is_some() && !cx.is_finished();
         let is_usable = is_up && !cx.env.addresses.lost.contains(&came.local);
@@ -541,7 +541,7 @@ fn flows_to_probe(cx: &Scope<'_>, leg: LegId) -> Vec<Flow> {
 }
 
 /// Sends a probe whose CSeq number is now committed. A successor does not resend it, but sends its own.
-pub(super) fn send_probe(cx: &mut Scope<'_>, request: &LocalRequest, flow: Flow) {
+pub(crate) fn send_probe(cx: &mut Scope<'_>, request: &LocalRequest, flow: Flow) {
     let mut leg = cx.leg(request.to);
     leg.leg.cseq_committed();
     let Some(mut dialog) = leg.view.dialog().cloned() else { return };
@@ -553,7 +553,7 @@ pub(super) fn send_probe(cx: &mut Scope<'_>, request: &LocalRequest, flow: Flow)
 /// Returns whether the response to a probe comes from the dialog's peer. A peer may lack OPTIONS, and
 /// responds with 500 if a later request has overtaken the probe. Other failures may be those of a proxy
 /// or of another agent at that address.
-pub(super) const fn is_reached(status: u16) -> bool {
+pub(crate) const fn is_reached(status: u16) -> bool {
     matches!(status, 200..=299 | 405 | 500 | 501)
 }
 
@@ -564,7 +564,7 @@ fn is_relaying(cx: &Scope<'_>) -> bool {
 
 /// Acknowledges the 2xx responses that a peer may still be sending to a dead address, and stops our
 /// requests from there. A peer ignores an ACK that it does not expect.
-pub(super) fn settle_invites(cx: &mut Scope<'_>, id: LegId) {
+pub(crate) fn settle_invites(cx: &mut Scope<'_>, id: LegId) {
     let record = cx.record;
     let addresses = &cx.env.addresses;
     let offered = record.leg(id).and_then(|leg| leg.session.as_ref()?.offer_cseq);
