@@ -11,8 +11,6 @@ use holdline_model::{
 use holdline_sip::message::{Message, Method, ParseError, ReceivedRequest};
 use serde::{Deserialize, Serialize};
 
-use super::announcement;
-use super::answer::{self, Answerer};
 use super::dialog::budget::Budget;
 use super::dialog::hangup::{self, Hangup};
 use super::dialog::join::{self, Join};
@@ -24,19 +22,19 @@ use super::dialog::{media, offers};
 use super::failover::doubts::Doubts;
 use super::failover::relocator::{self, Relocator};
 use super::failover::rescue;
-use super::orders::{self, Orders};
 use super::recording::RecordingWatch;
 use super::scope::{
     CallEvent, CallLeg, NO_DIALOG, OVERLAPPING, Proposal, Scope, is_bridging, relocation,
 };
 use super::scope::{DialReason, RecorderStep, Then, Trigger, closing};
-use super::script::{self, Interpreter};
-use super::script_audio;
+use super::script::answer::{self, Answerer};
+use super::script::interpreter::{self, Interpreter};
+use super::script::orders::{self, Orders};
+use super::script::{announcement, audio, vacancy};
 use super::setup::bridge::{self, Bridge};
 use super::setup::dialer::{self, Dialer};
 use super::setup::{copies, fallback};
 use super::siprec;
-use super::vacancy;
 use crate::environment::Environment;
 use crate::{DropReason, Event, Query, RejectReason, TransferOutcome, Unconfirmed};
 
@@ -389,7 +387,7 @@ impl Handlers {
     /// Relays a request to the other end, queues it behind a commit, or rejects it.
     fn forward(&mut self, cx: &mut Scope<'_>, leg: LegId, request: ReceivedRequest) {
         if vacancy::is_ours(cx.record, leg, &request.message)
-            || script_audio::info_digit(cx.record, leg, &request.message).is_some()
+            || audio::info_digit(cx.record, leg, &request.message).is_some()
             || media::needed(cx, leg, &request.message).is_some()
         {
             cx.push(CallEvent::Request(leg, request));
@@ -449,7 +447,7 @@ impl Handlers {
         if is_first_final {
             closing::note_alive(cx, leg, &message);
         }
-        if script::intercept_loss(cx, leg, kind, &message) {
+        if interpreter::intercept_loss(cx, leg, kind, &message) {
             return;
         }
         match (kind, message.method(), leg) {
@@ -625,7 +623,7 @@ impl Handlers {
             }
             CallEvent::Rescue(..) => {}
             CallEvent::Gone(leg, status) => {
-                if !script::on_gone(cx, &mut self.liveness, leg, status) {
+                if !interpreter::on_gone(cx, &mut self.liveness, leg, status) {
                     hangup::on_gone(cx, &mut self.liveness, leg, status);
                 }
             }
@@ -643,7 +641,7 @@ impl Handlers {
             CallEvent::Referred(referred) => {
                 transfer::on_routed(cx, &mut self.relay, &mut self.bridge, referred)
             }
-            CallEvent::Fetched(number, result) => script::on_fetched(cx, number, result),
+            CallEvent::Fetched(number, result) => interpreter::on_fetched(cx, number, result),
             CallEvent::Routed(step, party) => self.script.on_routed(cx, step, *party),
             CallEvent::Forwarded(routed) => {
                 let (unreached, party) = *routed;
@@ -694,7 +692,7 @@ impl Handlers {
                 dialer::end_branch(cx, *failed, trigger)
             }
             (Some(change), _) => cx.propose(change, then),
-            (None, _) if is_scripted => script::skip(cx, &cause),
+            (None, _) if is_scripted => interpreter::skip(cx, &cause),
             (None, _) if order.is_some() => self.orders.on_limited(cx, order, error, cause),
             (None, Some(CallEvent::Request(leg, refer))) if is_transfer => {
                 transfer::report(cx, TransferKind::Transfer, TransferOutcome::Rejected(cause));
@@ -748,7 +746,7 @@ impl Handlers {
     fn work_on_request(&mut self, cx: &mut Scope<'_>, leg: LegId, request: ReceivedRequest) {
         let message = &request.message;
         let record = cx.record;
-        if let Some(change) = script_audio::info_digit(record, leg, message) {
+        if let Some(change) = audio::info_digit(record, leg, message) {
             return match cx.may_change(leg) {
                 // The digit is also meant for the other party, if there is one.
                 true => cx.propose(change, Then::Forward { leg, request }),
@@ -770,7 +768,7 @@ impl Handlers {
         let is_of_invite = leg == LegId::Inbound && message.cseq().number == record.admission.cseq;
         match (message.method(), is_of_invite) {
             (Method::Bye, _) => {
-                if let Some(bye) = script::on_bye(cx, &self.bridge, leg, request) {
+                if let Some(bye) = interpreter::on_bye(cx, &self.bridge, leg, request) {
                     hangup::on_request(cx, leg, bye);
                 }
             }
@@ -1153,7 +1151,7 @@ impl Handlers {
             join::on_end(cx);
             siprec::committed(cx, RecorderStep::Nothing);
             cx.legs.iter_mut().for_each(CallLeg::finish_reaching);
-            script::report_end(cx);
+            interpreter::report_end(cx);
         }
     }
 
@@ -1344,7 +1342,7 @@ fn report(cx: &mut Scope<'_>, change: &CallChange, cdr: Option<CdrId>) {
     } else if let CallChange::DialFailed(fail) = change {
         cx.out.event(Event::NotReplaced { call, cause: fail.cause.clone() });
     } else if let CallChange::Script(step) = change {
-        script::report(cx, step);
+        interpreter::report(cx, step);
     }
 }
 

@@ -345,7 +345,7 @@ fn is_settled(record: &CallRecord) -> bool {
         && record.referral().is_none_or(|referral| !referral.is_open)
         && record.reservations().iter().all(|reservation| reservation.exhausted.is_none())
         && record.script().is_none_or(|script| matches!(script.step, ScriptStep::Connected { .. }))
-        && !record.script().is_some_and(super::script::uses_audio)
+        && !record.script().is_some_and(super::script::interpreter::uses_audio)
         && record.pending_digits().next().is_none()
         && !record.uses_siprec()
         && super::failover::rescue::abandoned_callee(record).is_none()

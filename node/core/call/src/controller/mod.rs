@@ -7,17 +7,13 @@
 //!
 //! | module | subject |
 //! |---|---|
-//! | `answer` | when the switch itself answers or gives early media, for its own audio |
-//! | `announcement` | when a call whose rejection is announced gets that rejection |
-//! | `orders` | whether an order of the API is accepted, and when its digits are sent |
-//! | `script` | what a programmed call does next: ask its application, dial, wait or end |
-//! | `script_audio` | when a verb that plays, collects digits or streams has ended |
 //! | `siprec` | when a session with a recorder is opened, updated or released |
 //! | `recording` | when a recorded call moves to the relay, and when it ends for a failed recording |
 //! | `scope` | what every handler works with |
 //! | `setup` | dialing a party, and responding to the caller |
 //! | `dialog` | requests within the dialogs, and the end of the call |
 //! | `failover` | the loss of our address or of a party |
+//! | `script` | applications, the API's orders, and the switch's own audio |
 //!
 //! An established call that has nothing to do is kept as an [`IdleCall`]. All state of the handlers
 //! therefore derives its encoding.
@@ -27,24 +23,19 @@
 //! Invariant: every message sent is a function of the committed record and of the message that
 //! triggered it.
 
-mod announcement;
-mod answer;
 mod dialog;
 mod failover;
 mod flags;
 mod handlers;
 mod idle;
 mod matching;
-mod orders;
 mod recording;
 mod scope;
 mod script;
-mod script_audio;
 pub(crate) mod sender;
 mod setup;
 mod siprec;
 mod standalone;
-mod vacancy;
 
 use holdline_leg::reply::ErrorResponse;
 use holdline_leg::{Leg, LegView, RequestKind, Served};
@@ -65,11 +56,11 @@ use crate::{DropReason, Event, Output, Query, RejectReason, Undecided};
 use dialog::{hangup, liveness};
 use handlers::{Commit, Handlers};
 pub(crate) use idle::{IdleCall, SettledCall, has_nothing_to_resend};
-pub(crate) use orders::{over_quota, too_many_orders};
 pub(crate) use scope::PendingOrder;
 use scope::metering::CallSource;
 use scope::{Agenda, CallLeg, Scope, Then, Trigger};
 pub(crate) use scope::{CallEvent, Ctx, NO_DIALOG, Outbox, Referred, Unreached};
+pub(crate) use script::orders::{over_quota, too_many_orders};
 pub(crate) use setup::dialer::{Redirected, is_redirection, is_superseded, rejection_of};
 use setup::{bridge, dialer};
 pub(crate) use standalone::{DIALOG_INFO, Standalone, StandaloneInput};

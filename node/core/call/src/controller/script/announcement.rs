@@ -7,12 +7,12 @@ use holdline_model::audio::{AudioEvent, AudioNeed};
 use holdline_model::{Cause, EndReason};
 
 use super::answer::Answerer;
-use super::scope::Scope;
-use super::setup::dialer;
 use crate::Event;
+use crate::controller::scope::Scope;
+use crate::controller::setup::dialer;
 
 /// Proposes the next step of an announcement, or the rejection. Returns `false` if there is none.
-pub(super) fn act(cx: &mut Scope<'_>, answerer: &mut Answerer) -> bool {
+pub(crate) fn act(cx: &mut Scope<'_>, answerer: &mut Answerer) -> bool {
     let record = cx.record;
     if record.announcement().is_none() {
         return false;

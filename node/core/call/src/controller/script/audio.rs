@@ -13,9 +13,9 @@ use holdline_model::{CallChange, CallRecord, LegId, Millis, Script, ScriptChange
 use holdline_sip::message::{Message, Method};
 use serde::{Deserialize, Serialize};
 
-use super::dialog::media;
-use super::scope::{Scope, Then};
 use crate::Event;
+use crate::controller::dialog::media;
+use crate::controller::scope::{Scope, Then};
 
 /// The rate at which a call commits the relay's events. Beyond it, they share a commit.
 const RATE: MeterRate = MeterRate::new(5, 30);
@@ -37,7 +37,7 @@ const SPEECH_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// The unreplicated state of a script's audio.
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub(super) struct AudioWatch {
+pub(crate) struct AudioWatch {
     wake_at: Option<Millis>,
     /// The end of the call's latest outage. The timeouts start again from here.
     served_since: Millis,
@@ -49,17 +49,17 @@ pub(super) struct AudioWatch {
 }
 
 impl AudioWatch {
-    pub(super) const fn next_deadline(&self) -> Option<Millis> {
+    pub(crate) const fn next_deadline(&self) -> Option<Millis> {
         self.wake_at
     }
 
     /// Notes that the caller could not be heard until `until`.
-    pub(super) fn note_outage(&mut self, until: Millis) {
+    pub(crate) fn note_outage(&mut self, until: Millis) {
         self.served_since = self.served_since.max(until);
     }
 
     /// Proposes the events that the script has not consumed, or else a timeout. Returns whether it did.
-    pub(super) fn act(&mut self, cx: &mut Scope<'_>, script: &Script) -> bool {
+    pub(crate) fn act(&mut self, cx: &mut Scope<'_>, script: &Script) -> bool {
         self.wake_at = None;
         let call = cx.record.call;
         let audio = script.audio.as_deref();
@@ -148,7 +148,7 @@ fn unconsumed(state: &AudioState, consumed: u32) -> Option<ScriptChange> {
 }
 
 /// Returns the change for an INFO whose digit the script wants, unless that is committed.
-pub(super) fn info_digit(record: &CallRecord, leg: LegId, info: &Message) -> Option<CallChange> {
+pub(crate) fn info_digit(record: &CallRecord, leg: LegId, info: &Message) -> Option<CallChange> {
     if *info.method() != Method::Info || record.digit_source() != Some(leg) {
         return None;
     }

@@ -4,7 +4,7 @@
 //! follows is a function of the record: `join` sends the re-INVITEs of a hold and connects the party
 //! of a transfer, the script runs a redirect, and this module sends the digits.
 //!
-//! Invariant: an order leaves [`super::Outbox::orders`] only with its one [`Event::Ordered`].
+//! Invariant: an order leaves [`crate::controller::Outbox::orders`] only with its one [`Event::Ordered`].
 //!
 //! Invariant: a digit leaves the record before it is sent, so no successor repeats it.
 
@@ -19,10 +19,10 @@ use holdline_sdp::receives_events;
 use holdline_sip::message::Method;
 use serde::{Deserialize, Serialize};
 
-use super::dialog::{media, transfer};
-use super::scope::{CallLeg, DialReason, PendingOrder, Scope, Then, relocation};
-use super::setup::bridge::Bridge;
-use super::setup::dialer;
+use crate::controller::dialog::{media, transfer};
+use crate::controller::scope::{CallLeg, DialReason, PendingOrder, Scope, Then, relocation};
+use crate::controller::setup::bridge::Bridge;
+use crate::controller::setup::dialer;
 use crate::{Event, TransferOutcome};
 
 /// The rate at which a call accepts orders: 2 per second with a burst of 30. Each costs a commit.
@@ -33,7 +33,7 @@ const NO_CSEQ: u32 = u32::MAX;
 
 /// The unreplicated state of a call's orders.
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub(super) struct Orders {
+pub(crate) struct Orders {
     /// The ID of the order that was last proposed, until its outcome is reported.
     proposed: Option<u64>,
     meter: Meter,
@@ -42,12 +42,12 @@ pub(super) struct Orders {
 }
 
 impl Orders {
-    pub(super) const fn next_deadline(&self) -> Option<Millis> {
+    pub(crate) const fn next_deadline(&self) -> Option<Millis> {
         self.wake_at
     }
 
     /// Proposes the oldest order, or reports its outcome. Returns `false` if there is nothing to do.
-    pub(super) fn accept(&mut self, cx: &mut Scope<'_>, bridge: &Bridge) -> bool {
+    pub(crate) fn accept(&mut self, cx: &mut Scope<'_>, bridge: &Bridge) -> bool {
         let record = cx.record;
         self.wake_at = None;
         let Some(pending) = cx.out.orders.get(&record.call).next().cloned() else { return false };
@@ -109,14 +109,14 @@ impl Orders {
     }
 
     /// Acknowledges the order that a committed change has accepted, ahead of any queued event.
-    pub(super) fn acknowledge(&mut self, cx: &mut Scope<'_>, id: u64) {
+    pub(crate) fn acknowledge(&mut self, cx: &mut Scope<'_>, id: u64) {
         if is_oldest(cx, Some(id)) {
             self.report(cx, Ok(()));
         }
     }
 
     /// Rejects the transfer with this ID, because a limit has rejected every target of its party.
-    pub(super) fn on_limited(
+    pub(crate) fn on_limited(
         &mut self,
         cx: &mut Scope<'_>,
         id: Option<u64>,
@@ -133,7 +133,7 @@ impl Orders {
     }
 
     /// Proposes the next digit if it is due. Returns whether it did.
-    pub(super) fn send_digit(&mut self, cx: &mut Scope<'_>) -> bool {
+    pub(crate) fn send_digit(&mut self, cx: &mut Scope<'_>) -> bool {
         let record = cx.record;
         let Some((orders, next)) = record.orders.as_deref().zip(record.pending_digits().next())
         else {
@@ -205,7 +205,7 @@ fn must_info_wait(cx: &Scope<'_>, to: LegId) -> bool {
 }
 
 /// Returns the ID of the order if a change dials the party of a transfer by the API.
-pub(super) fn transfer_order(change: &CallChange) -> Option<u64> {
+pub(crate) fn transfer_order(change: &CallChange) -> Option<u64> {
     let CallChange::Dial(party) = change else { return None };
     party.transfer.as_ref()?.charge.as_ref()?.order
 }

@@ -19,12 +19,12 @@ use holdline_model::{
 use holdline_sip::message::{Message, Method, ReceivedRequest};
 use serde::{Deserialize, Serialize};
 
-use super::dialog::liveness::Liveness;
-use super::dialog::{hangup, relay};
-use super::scope::{CallEvent, DialReason, Scope, Then};
-use super::script_audio::AudioWatch;
-use super::setup::bridge::Bridge;
-use super::setup::dialer;
+use super::audio::AudioWatch;
+use crate::controller::dialog::liveness::Liveness;
+use crate::controller::dialog::{hangup, relay};
+use crate::controller::scope::{CallEvent, DialReason, Scope, Then};
+use crate::controller::setup::bridge::Bridge;
+use crate::controller::setup::dialer;
 use crate::{DropReason, Event, Output};
 
 /// The time that a request gets beyond the deadlines of its endpoint and its fallback. After that,
@@ -36,7 +36,7 @@ const DECLINE: u16 = 603;
 
 /// The unreplicated state of a script.
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub(super) struct Interpreter {
+pub(crate) struct Interpreter {
     /// The number of the request that this owner has sent, and when it is given up.
     fetching: Option<(u16, Millis)>,
     /// The engine is routing the next party.
@@ -49,18 +49,18 @@ pub(super) struct Interpreter {
 
 impl Interpreter {
     /// Notes that the call was not served until `until`, so that no verb times out because of that.
-    pub(super) fn note_outage(&mut self, until: Millis) {
+    pub(crate) fn note_outage(&mut self, until: Millis) {
         self.audio.iter_mut().for_each(|audio| audio.note_outage(until));
     }
 
     /// Continues the script of a previous owner.
-    pub(super) fn recover(&mut self, record: &CallRecord, now: Millis) {
+    pub(crate) fn recover(&mut self, record: &CallRecord, now: Millis) {
         if record.script().is_some_and(uses_audio) {
             self.audio.get_or_insert_default().note_outage(now);
         }
     }
 
-    pub(super) fn next_deadline(&self, record: &CallRecord) -> Option<Millis> {
+    pub(crate) fn next_deadline(&self, record: &CallRecord) -> Option<Millis> {
         let script = record.script().filter(|_| record.cancel.is_none())?;
         let audio = self.audio.as_ref().and_then(|audio| audio.next_deadline());
         audio.into_iter().chain(self.step_deadline(record, script)).min()
@@ -88,7 +88,7 @@ impl Interpreter {
     }
 
     /// Proposes the next step of the script. Returns `false` if it has to wait.
-    pub(super) fn act(&mut self, cx: &mut Scope<'_>, liveness: &mut Liveness) -> bool {
+    pub(crate) fn act(&mut self, cx: &mut Scope<'_>, liveness: &mut Liveness) -> bool {
         let record = cx.record;
         let Some(script) = record.script().filter(|_| record.cancel.is_none()) else {
             return false;
@@ -167,7 +167,7 @@ impl Interpreter {
     }
 
     /// Sends the request that the script waits for, unless this owner has done so.
-    pub(super) fn fetch(&mut self, cx: &mut Scope<'_>) {
+    pub(crate) fn fetch(&mut self, cx: &mut Scope<'_>) {
         let record = cx.record;
         let Some(program) = record.program.as_deref() else { return };
         let number = program.script.fetches;
@@ -183,7 +183,7 @@ impl Interpreter {
 
     /// Proposes dialing or skipping the party that the engine has routed when the call was at `step`.
     /// If the call has changed since, the party is routed again.
-    pub(super) fn on_routed(
+    pub(crate) fn on_routed(
         &mut self,
         cx: &mut Scope<'_>,
         step: Step,
@@ -218,7 +218,7 @@ impl Interpreter {
 }
 
 /// Returns whether a script has used audio, or is about to.
-pub(super) const fn uses_audio(script: &Script) -> bool {
+pub(crate) const fn uses_audio(script: &Script) -> bool {
     script.audio.is_some() || script.step.audio_since().is_some()
 }
 
@@ -227,7 +227,7 @@ fn propose(cx: &mut Scope<'_>, change: ScriptChange, then: Then) {
 }
 
 /// Proposes the result of a request, unless the script no longer waits for it.
-pub(super) fn on_fetched(cx: &mut Scope<'_>, number: u16, result: Result<Document, String>) {
+pub(crate) fn on_fetched(cx: &mut Scope<'_>, number: u16, result: Result<Document, String>) {
     let is_awaited = |script: &Script| {
         matches!(script.step, ScriptStep::Fetching { .. }) && script.fetches == number
     };
@@ -251,19 +251,19 @@ pub(super) fn on_fetched(cx: &mut Scope<'_>, number: u16, result: Result<Documen
 }
 
 /// Proposes that the party that was to be dialed next is skipped.
-pub(super) fn skip(cx: &mut Scope<'_>, why: &Cause) {
+pub(crate) fn skip(cx: &mut Scope<'_>, why: &Cause) {
     let Some((party, _)) = cx.record.script().and_then(Script::next_party) else { return };
     let cause = EndReason::NotDialed.cause_with(why.status, format!("{}: {}", party.to, why.text));
     propose(cx, ScriptChange::Skipped(Script::bounded(&cause)), Then::DialGathered);
 }
 
 /// Proposes that the current verb fails, because the audio that it needs cannot be set up.
-pub(super) fn fail_audio(cx: &mut Scope<'_>, cause: &Cause) {
+pub(crate) fn fail_audio(cx: &mut Scope<'_>, cause: &Cause) {
     propose(cx, ScriptChange::AudioFailed(Script::bounded(cause)), Then::Nothing);
 }
 
 /// Reports the failure in a committed change, if it has one.
-pub(super) fn report(cx: &mut Scope<'_>, change: &ScriptChange) {
+pub(crate) fn report(cx: &mut Scope<'_>, change: &ScriptChange) {
     let (reason, cause) = match change {
         ScriptChange::Fetched(Err(cause)) => ("application_failed", cause.clone()),
         ScriptChange::Skipped(cause) => ("not_dialed", cause.clone()),
@@ -306,7 +306,7 @@ fn report_events(cx: &mut Scope<'_>, events: &[AudioEvent]) {
 }
 
 /// Reports a call that has ended because its script needed too many requests or steps.
-pub(super) fn report_end(cx: &mut Scope<'_>) {
+pub(crate) fn report_end(cx: &mut Scope<'_>) {
     if let Some(Script { step: ScriptStep::Ending(ScriptEnd::Failed(cause)), .. }) =
         cx.record.script()
         && [Script::too_many_requests(), Script::too_many_steps()].contains(cause)
@@ -327,7 +327,7 @@ fn outlasted_side(record: &CallRecord, leg: LegId) -> Option<Side> {
 /// Handles a 481 or 408 to a relayed re-INVITE or UPDATE from a party that the script outlasts. The
 /// anchor would end its own dialog on that response, so it is told to retry. Returns `false` for any
 /// other response.
-pub(super) fn intercept_loss(
+pub(crate) fn intercept_loss(
     cx: &mut Scope<'_>,
     leg: LegId,
     kind: RequestKind,
@@ -347,7 +347,7 @@ pub(super) fn intercept_loss(
 
 /// Drops a party that has lost its dialog or has stopped responding, if the script outlasts it.
 /// Returns `false` if the whole call is to end.
-pub(super) fn on_gone(
+pub(crate) fn on_gone(
     cx: &mut Scope<'_>,
     liveness: &mut Liveness,
     leg: LegId,
@@ -371,7 +371,7 @@ pub(super) fn on_gone(
 }
 
 /// Handles the BYE of a party that the script outlasts. Returns any other BYE.
-pub(super) fn on_bye(
+pub(crate) fn on_bye(
     cx: &mut Scope<'_>,
     bridge: &Bridge,
     leg: LegId,

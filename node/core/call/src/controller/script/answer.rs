@@ -19,11 +19,11 @@ use holdline_sdp::{Content, SdpError, check_offer};
 use holdline_sip::message::{Builder, Message, Method, ReceivedRequest};
 use serde::{Deserialize, Serialize};
 
-use super::dialog::join::may_reoffer;
-use super::scope::{Scope, Then};
-use super::script;
-use super::setup::bridge;
-use super::setup::own_response::{is_reliable, response};
+use super::interpreter;
+use crate::controller::dialog::join::may_reoffer;
+use crate::controller::scope::{Scope, Then};
+use crate::controller::setup::bridge;
+use crate::controller::setup::own_response::{is_reliable, response};
 use crate::media::{reason_phrase, successor};
 use crate::negotiate::Negotiations;
 
@@ -37,14 +37,14 @@ const UNAVAILABLE: u16 = 503;
 
 /// The unreplicated state of obtaining audio.
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub(super) struct Answerer {
+pub(crate) struct Answerer {
     /// The step with which this owner has last asked for ports.
     asked: Option<Step>,
 }
 
 impl Answerer {
     /// Proposes the next step toward the audio that the script needs. Returns `false` if there is none.
-    pub(super) fn act(&mut self, cx: &mut Scope<'_>) -> bool {
+    pub(crate) fn act(&mut self, cx: &mut Scope<'_>) -> bool {
         let record = cx.record;
         let Some(need) = record.audio_need().filter(|_| record.is_anchor_alone()) else {
             return false;
@@ -62,7 +62,7 @@ impl Answerer {
             };
             let is_new = !record.script().is_some_and(outlasts);
             if is_new {
-                script::fail_audio(cx, &cause);
+                interpreter::fail_audio(cx, &cause);
             }
             is_new
         })
@@ -72,7 +72,7 @@ impl Answerer {
     ///
     /// # Errors
     /// Returns the cause if the need cannot be met, or can no longer be.
-    pub(super) fn obtain(&mut self, cx: &mut Scope<'_>, need: AudioNeed) -> Result<bool, Cause> {
+    pub(crate) fn obtain(&mut self, cx: &mut Scope<'_>, need: AudioNeed) -> Result<bool, Cause> {
         let record = cx.record;
         let is_early = record.phase == Phase::Inviting && need == AudioNeed::Early;
         if is_early {
@@ -151,7 +151,7 @@ impl Answerer {
 }
 
 /// Returns when the early media that is playing is given up.
-pub(super) fn next_deadline(record: &CallRecord) -> Option<Millis> {
+pub(crate) fn next_deadline(record: &CallRecord) -> Option<Millis> {
     let own = record.own_audio()?;
     let since = own.early_since?;
     let longest_ms = if record.awaits_own_prack() { PRACK_TIMEOUT_MS } else { u64::MAX };
@@ -179,7 +179,7 @@ fn check_caller(record: &CallRecord, media: &CallMedia) -> Result<(), Cause> {
 }
 
 /// Checks that a peer's offer suits its policy, and has a codec that the switch can play.
-pub(super) fn check_own_answer(
+pub(crate) fn check_own_answer(
     record: &CallRecord,
     media: &CallMedia,
     leg: LegId,
@@ -232,7 +232,7 @@ fn answer(cx: &Scope<'_>, invite: &Message) -> Option<(CallChange, Then)> {
 }
 
 /// Returns our own 183 and its RSeq, if a request is the PRACK for it.
-pub(super) fn acked_by<'a>(
+pub(crate) fn acked_by<'a>(
     record: &'a CallRecord,
     from: LegId,
     request: &Message,
@@ -244,7 +244,7 @@ pub(super) fn acked_by<'a>(
 }
 
 /// Proposes a PRACK for our own 183, or responds to it if it is committed.
-pub(super) fn on_prack(cx: &mut Scope<'_>, request: ReceivedRequest) {
+pub(crate) fn on_prack(cx: &mut Scope<'_>, request: ReceivedRequest) {
     let record = cx.record;
     let message = &request.message;
     let Some((rseq, sent)) = acked_by(record, CALLER, message) else { return };

@@ -2,7 +2,7 @@
 //!
 //! A re-INVITE or UPDATE is recorded like a relayed one, with a 2xx that stands for the missing
 //! party's. That 2xx has the SDP that the anchor was last sent, and no session timer of its own. An
-//! INFO is confirmed, after `script_audio` has taken its digit.
+//! INFO is confirmed, after `audio` has taken its digit.
 
 use bytes::Bytes;
 use holdline_leg::Served;
@@ -15,9 +15,9 @@ use holdline_sdp::check_offer;
 use holdline_sip::message::{Builder, HeaderName, Message, Method, ReceivedRequest};
 
 use super::answer::check_own_answer;
-use super::dialog::reinvite::{self, GLARE};
-use super::dialog::relay;
-use super::scope::{NO_DIALOG, OVERLAPPING, Scope, TOO_MANY, Then};
+use crate::controller::dialog::reinvite::{self, GLARE};
+use crate::controller::dialog::relay;
+use crate::controller::scope::{NO_DIALOG, OVERLAPPING, Scope, TOO_MANY, Then};
 use crate::media::bad_media;
 use crate::rejection::Rejection;
 use crate::{DropReason, RejectReason};
@@ -25,7 +25,7 @@ use crate::{DropReason, RejectReason};
 const NOT_ACCEPTABLE: Rejection = RejectReason::BadMedia.with(ErrorResponse::NotAcceptable(""));
 
 /// Returns whether the switch itself responds to a request.
-pub(super) fn is_ours(record: &CallRecord, from: LegId, request: &Message) -> bool {
+pub(crate) fn is_ours(record: &CallRecord, from: LegId, request: &Message) -> bool {
     matches!(request.method(), Method::Invite | Method::Update | Method::Info)
         && record.program.is_some()
         && (record.vacant_end().is_some() || is_gathered(record, from, request))
@@ -48,7 +48,7 @@ fn is_gathered(record: &CallRecord, from: LegId, request: &Message) -> bool {
 ///
 /// # Errors
 /// Returns the response if the request is rejected.
-pub(super) fn on_request(
+pub(crate) fn on_request(
     cx: &mut Scope<'_>,
     from: LegId,
     request: &ReceivedRequest,
@@ -103,7 +103,7 @@ pub(super) fn on_request(
 }
 
 /// Sends the 2xx to a committed UPDATE. It follows from the record, so any owner can repeat it.
-pub(super) fn confirm_update(cx: &mut Scope<'_>, from: LegId, request: &ReceivedRequest) {
+pub(crate) fn confirm_update(cx: &mut Scope<'_>, from: LegId, request: &ReceivedRequest) {
     let leg = cx.record.leg(from).filter(|_| !Sdp::in_message(request.message.bytes()).is_empty());
     let content = success(&request.message, leg.map_or(&[], |leg| &leg.sdp.local));
     if let Some(bytes) =
