@@ -45,7 +45,6 @@ mod referral;
 mod rejected_requests;
 mod rejection;
 mod replaces;
-mod rs_metadata;
 mod session_timer;
 mod stir;
 

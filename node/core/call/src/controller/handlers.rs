@@ -22,7 +22,8 @@ use super::dialog::{media, offers};
 use super::failover::doubts::Doubts;
 use super::failover::relocator::{self, Relocator};
 use super::failover::rescue;
-use super::recording::RecordingWatch;
+use super::recording::siprec;
+use super::recording::watch::RecordingWatch;
 use super::scope::{
     CallEvent, CallLeg, NO_DIALOG, OVERLAPPING, Proposal, Scope, is_bridging, relocation,
 };
@@ -34,7 +35,6 @@ use super::script::{announcement, audio, vacancy};
 use super::setup::bridge::{self, Bridge};
 use super::setup::dialer::{self, Dialer};
 use super::setup::{copies, fallback};
-use super::siprec;
 use crate::environment::Environment;
 use crate::{DropReason, Event, Query, RejectReason, TransferOutcome, Unconfirmed};
 

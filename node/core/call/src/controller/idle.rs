@@ -349,7 +349,7 @@ fn is_settled(record: &CallRecord) -> bool {
         && record.pending_digits().next().is_none()
         && !record.uses_siprec()
         && super::failover::rescue::abandoned_callee(record).is_none()
-        && !super::recording::needs_watch(record)
+        && !super::recording::watch::needs_watch(record)
         && join::next_offer(record).is_none()
         && holdline_sdp::unusable(record).is_none()
 }

@@ -7,13 +7,12 @@
 //!
 //! | module | subject |
 //! |---|---|
-//! | `siprec` | when a session with a recorder is opened, updated or released |
-//! | `recording` | when a recorded call moves to the relay, and when it ends for a failed recording |
 //! | `scope` | what every handler works with |
 //! | `setup` | dialing a party, and responding to the caller |
 //! | `dialog` | requests within the dialogs, and the end of the call |
 //! | `failover` | the loss of our address or of a party |
 //! | `script` | applications, the API's orders, and the switch's own audio |
+//! | `recording` | recordings, and sessions with recorders |
 //!
 //! An established call that has nothing to do is kept as an [`IdleCall`]. All state of the handlers
 //! therefore derives its encoding.
@@ -34,7 +33,6 @@ mod scope;
 mod script;
 pub(crate) mod sender;
 mod setup;
-mod siprec;
 mod standalone;
 
 use holdline_leg::reply::ErrorResponse;
@@ -56,6 +54,7 @@ use crate::{DropReason, Event, Output, Query, RejectReason, Undecided};
 use dialog::{hangup, liveness};
 use handlers::{Commit, Handlers};
 pub(crate) use idle::{IdleCall, SettledCall, has_nothing_to_resend};
+use recording::siprec;
 pub(crate) use scope::PendingOrder;
 use scope::metering::CallSource;
 use scope::{Agenda, CallLeg, Scope, Then, Trigger};

@@ -23,10 +23,12 @@ use holdline_routing::{CallOutcome, InviteOutcome, Selector};
 use holdline_sdp::{Negotiator, RECORDED_LABELS, SdpError, is_reachable};
 use holdline_sip::message::{Identity, Message, Method, ReceivedRequest};
 
-use super::scope::{CallEvent, NO_DIALOG, OVERLAPPING, RecorderStep, Scope, TOO_MANY, Then};
+use super::metadata::snapshot;
+use crate::controller::scope::{
+    CallEvent, NO_DIALOG, OVERLAPPING, RecorderStep, Scope, TOO_MANY, Then,
+};
 use crate::environment::Environment;
 use crate::media::bad_media;
-use crate::rs_metadata::snapshot;
 use crate::{Event, RejectReason};
 
 /// How long an INVITE may be without a final response. It outlasts a takeover.
@@ -60,7 +62,7 @@ const MAX_AOR_BYTES: usize = 256;
 const ANONYMOUS: &str = "sip:anonymous@anonymous.invalid";
 
 /// Proposes what is due for the sessions of a call. Returns whether there was anything.
-pub(super) fn act(cx: &mut Scope<'_>) -> bool {
+pub(crate) fn act(cx: &mut Scope<'_>) -> bool {
     let record = cx.record;
     let mut open = record.recorder_sessions().iter().filter(|session| session.is_open());
     open.any(|session| supervise(cx, session))
@@ -68,7 +70,7 @@ pub(super) fn act(cx: &mut Scope<'_>) -> bool {
 }
 
 /// Returns when [`act`] has work that no commit causes.
-pub(super) fn next_deadline(record: &CallRecord) -> Option<Millis> {
+pub(crate) fn next_deadline(record: &CallRecord) -> Option<Millis> {
     let sessions = record.recorder_sessions().iter();
     let inviting = sessions.clone().filter(|session| session.leg.state == LegState::Inviting);
     let retries = lacking(record).filter_map(|(recording, last)| {
@@ -137,7 +139,7 @@ fn open_if_due(
         };
         let is_new = record.recording_failure(number).is_none();
         if is_new {
-            super::recording::fail(cx, number, cause);
+            super::watch::fail(cx, number, cause);
         }
         return is_new;
     }
@@ -417,7 +419,7 @@ fn open_session(record: &CallRecord, id: LegId) -> Option<&RecorderSession> {
 }
 
 /// Acts on the committed change of a session, or on the end of the call.
-pub(super) fn committed(cx: &mut Scope<'_>, step: RecorderStep) {
+pub(crate) fn committed(cx: &mut Scope<'_>, step: RecorderStep) {
     let record = cx.record;
     let mut is_answered = false;
     let mut is_probe = false;
@@ -454,7 +456,7 @@ pub(super) fn committed(cx: &mut Scope<'_>, step: RecorderStep) {
 }
 
 /// Sends again what a previous owner may not have sent. A recorder repeats its 2xx until it has the ACK.
-pub(super) fn recover(cx: &mut Scope<'_>, resend_at: Millis) {
+pub(crate) fn recover(cx: &mut Scope<'_>, resend_at: Millis) {
     let record = cx.record;
     for session in record.recorder_sessions() {
         if session.is_open() || cx.now.since(session.changed_at) < limits::TOMBSTONE_MS {
@@ -487,7 +489,7 @@ fn send(cx: &mut Scope<'_>, session: &RecorderSession, resend_at: Option<Millis>
 }
 
 /// Handles a recorder's response.
-pub(super) fn on_response(
+pub(crate) fn on_response(
     cx: &mut Scope<'_>,
     id: LegId,
     kind: RequestKind,
@@ -515,7 +517,7 @@ pub(super) fn on_response(
 }
 
 /// Handles the final response to our INVITE or UPDATE while no proposal is in flight.
-pub(super) fn work_on_response(
+pub(crate) fn work_on_response(
     cx: &mut Scope<'_>,
     id: LegId,
     kind: RequestKind,
@@ -581,7 +583,7 @@ fn acknowledge(cx: &mut Scope<'_>, id: LegId, response: &Message) {
 }
 
 /// Handles a request that could not be sent. Its transaction then times out, or tries again.
-pub(super) fn on_unsent(cx: &mut Scope<'_>, id: LegId, kind: RequestKind, method: &Method) {
+pub(crate) fn on_unsent(cx: &mut Scope<'_>, id: LegId, kind: RequestKind, method: &Method) {
     let session = cx.record.recorder_session(id);
     if let Some(session) = session.filter(|one| one.is_moved_to_tcp && *method == Method::Invite) {
         cx.out.without_tcp = Some(session.target.flow.peer);
@@ -590,7 +592,7 @@ pub(super) fn on_unsent(cx: &mut Scope<'_>, id: LegId, kind: RequestKind, method
 }
 
 /// Handles the timeout of a transaction.
-pub(super) fn on_timeout(cx: &mut Scope<'_>, id: LegId, event: &LegEvent) {
+pub(crate) fn on_timeout(cx: &mut Scope<'_>, id: LegId, event: &LegEvent) {
     if let LegEvent::TimedOut { kind, method, .. } = event
         && matches!(method, Method::Invite | Method::Update | Method::Options)
     {
@@ -599,7 +601,7 @@ pub(super) fn on_timeout(cx: &mut Scope<'_>, id: LegId, event: &LegEvent) {
 }
 
 /// Ends a session whose recorder does not respond, or no longer has it.
-pub(super) fn on_lost(cx: &mut Scope<'_>, id: LegId) {
+pub(crate) fn on_lost(cx: &mut Scope<'_>, id: LegId) {
     if let Some(session) = open_session(cx.record, id) {
         let mut next = session.clone();
         next.release();
@@ -608,7 +610,7 @@ pub(super) fn on_lost(cx: &mut Scope<'_>, id: LegId) {
 }
 
 /// Handles a recorder's in-dialog request.
-pub(super) fn on_request(cx: &mut Scope<'_>, id: LegId, request: ReceivedRequest) {
+pub(crate) fn on_request(cx: &mut Scope<'_>, id: LegId, request: ReceivedRequest) {
     let message = &request.message;
     let method = message.method().clone();
     let leg = cx.leg(id).leg;
@@ -632,7 +634,7 @@ pub(super) fn on_request(cx: &mut Scope<'_>, id: LegId, request: ReceivedRequest
 }
 
 /// Handles a recorder's ACK, BYE, re-INVITE or UPDATE while no proposal is in flight.
-pub(super) fn work_on_request(cx: &mut Scope<'_>, id: LegId, request: ReceivedRequest) {
+pub(crate) fn work_on_request(cx: &mut Scope<'_>, id: LegId, request: ReceivedRequest) {
     let record = cx.record;
     let method = request.message.method().clone();
     let cseq = request.message.cseq().number;

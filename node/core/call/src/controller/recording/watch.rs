@@ -14,11 +14,11 @@ use holdline_model::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::dialog::liveness::Liveness;
-use super::dialog::{hangup, join};
-use super::scope::{Scope, Then};
-use super::setup::bridge::Bridge;
 use crate::Event;
+use crate::controller::dialog::liveness::Liveness;
+use crate::controller::dialog::{hangup, join};
+use crate::controller::scope::{Scope, Then};
+use crate::controller::setup::bridge::Bridge;
 use crate::negotiate::Negotiations;
 
 /// How often the events are read unprompted during an announcement, because an
@@ -37,7 +37,7 @@ const START_PERIOD: Duration = Duration::from_secs(1);
 
 /// The unreplicated state of a call's recordings.
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub(super) struct RecordingWatch {
+pub(crate) struct RecordingWatch {
     wake_at: Option<Millis>,
     /// When this owner first saw the announcements that are due.
     announcing_since: Option<Millis>,
@@ -46,12 +46,12 @@ pub(super) struct RecordingWatch {
 }
 
 impl RecordingWatch {
-    pub(super) const fn next_deadline(&self) -> Option<Millis> {
+    pub(crate) const fn next_deadline(&self) -> Option<Millis> {
         self.wake_at
     }
 
     /// Proposes what the recordings need next. Returns `false` if there is nothing.
-    pub(super) fn act(
+    pub(crate) fn act(
         &mut self,
         cx: &mut Scope<'_>,
         bridge: &Bridge,
@@ -211,7 +211,7 @@ fn leave_relay(cx: &mut Scope<'_>) -> bool {
 }
 
 /// Returns whether a successor has anything to do or to watch for the recordings of a call.
-pub(super) fn needs_watch(record: &CallRecord) -> bool {
+pub(crate) fn needs_watch(record: &CallRecord) -> bool {
     let is_watched = |own: &ActiveRecording| {
         own.is_required
             || record.media.is_none()
@@ -223,7 +223,7 @@ pub(super) fn needs_watch(record: &CallRecord) -> bool {
 }
 
 /// Proposes that a recording has failed for good. A call that requires it then ends.
-pub(super) fn fail(cx: &mut Scope<'_>, number: u16, cause: &str) {
+pub(crate) fn fail(cx: &mut Scope<'_>, number: u16, cause: &str) {
     propose(cx, RecordingOutcome::Failed { number, cause: cause.to_owned(), stops: true });
 }
 
