@@ -28,11 +28,9 @@ mod diversion;
 mod engine;
 mod environment;
 mod event;
-mod gained;
 mod gaps;
 mod input;
 mod link;
-mod listing;
 mod loopback;
 mod media;
 mod negotiate;
@@ -49,13 +47,13 @@ mod session_timer;
 mod stir;
 
 pub use capacity::CallCapacity;
+pub use controller::gained::GainedCall;
 pub use engine::{CallEngine, NewCall};
 pub use environment::MediaRelay;
 pub use event::{
     Authentication, DropReason, Event, Registration, RejectReason, TransferOutcome, Unconfirmed,
     rejected_invite,
 };
-pub use gained::GainedCall;
 pub use gaps::Gap;
 pub use holdline_leg::CallOptions;
 pub use holdline_registrar::{

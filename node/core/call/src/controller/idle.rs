@@ -26,12 +26,12 @@ use super::dialog::liveness::{ProbeTerms, connections};
 use super::dialog::relay::RejectedRequests;
 use super::dialog::{budget, join};
 use super::handlers::Handlers;
+use super::listing::Listing;
 use super::scope::metering::CallSource;
 use super::scope::{Agenda, CallLeg, Ctx, Outbox};
 use super::{Call, CallInput, inherited_legs};
 use crate::capacity::CapacityGuard;
 use crate::environment::Environment;
-use crate::listing::Listing;
 
 const READS_BACK: &str = "what was encoded can be decoded";
 

@@ -25,8 +25,10 @@
 mod dialog;
 mod failover;
 mod flags;
+pub(crate) mod gained;
 mod handlers;
 mod idle;
+pub(crate) mod listing;
 mod matching;
 mod recording;
 mod scope;

@@ -16,8 +16,8 @@ use super::index::CallIndex;
 use super::peer_calls::PeerCalls;
 use super::timers::{Timer, Timers};
 use super::trunk_calls::TrunkCalls;
+use crate::controller::listing::{CallPeers, InviteKey, Listing, counted_leg};
 use crate::controller::{Call, CallFate, CallInput, Ctx, IdleCall, Outbox, is_superseded};
-use crate::listing::{CallPeers, InviteKey, Listing, counted_leg};
 
 /// How long a call must have been quiet, and must expect to stay so, to become idle.
 const QUIET_MS: u64 = 3_000;

@@ -12,7 +12,7 @@ use std::collections::HashMap;
 
 use holdline_model::CallId;
 
-use crate::listing::InviteKey;
+use crate::controller::listing::InviteKey;
 
 /// One entry per call.
 #[derive(Clone, Debug, Default)]

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use holdline_model::{CallId, Flow, Name};
 
-use crate::listing::CallPeers;
+use crate::controller::listing::CallPeers;
 use crate::peers::PeerCall;
 
 /// Invariant: a peer without calls has no entry.

@@ -10,7 +10,7 @@ use rand::Rng as _;
 
 use super::CallEngine;
 use crate::controller::CallInput;
-use crate::listing::peer_of;
+use crate::controller::listing::peer_of;
 use crate::peers::Pace;
 use crate::{Event, Output};
 

@@ -18,8 +18,8 @@ use holdline_model::hash::mix;
 use holdline_model::{CallId, CallRecord, Epoch, Millis, Phase, SlotId, TransferReason, limits};
 
 use super::CallEngine;
+use crate::controller::gained::Gained;
 use crate::controller::{Call, CallInput, SettledCall, has_nothing_to_resend};
-use crate::gained::Gained;
 use crate::{DropReason, Event, GainedCall};
 
 /// Assigns retransmission times to the calls of one slot.

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use holdline_model::{CallRecord, LegId, Name};
 
-use crate::listing::counted_leg;
+use crate::controller::listing::counted_leg;
 
 /// Active calls per trunk.
 ///

@@ -18,8 +18,8 @@ use serde::{Deserialize, Serialize};
 
 use super::rescue;
 use crate::controller::dialog::{liveness, reinvite};
+use crate::controller::listing::peer_of;
 use crate::controller::scope::{CallEvent, Scope, Then, closing, relocation};
-use crate::listing::peer_of;
 use crate::peers::PeerHealth;
 
 /// How long a party may ignore the question. A phone that was without a network for 20 s gets a

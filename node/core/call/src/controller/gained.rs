@@ -5,7 +5,7 @@ use bytes::Bytes;
 use holdline_codec::CodecError;
 use holdline_model::{CallId, CallRecord};
 
-use crate::controller::SettledCall;
+use super::SettledCall;
 
 /// A call or tombstone for [`crate::Input::Gained`].
 #[derive(Clone, Debug)]
