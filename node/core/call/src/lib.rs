@@ -22,22 +22,17 @@
 mod admission;
 mod announcements;
 mod caller_id;
-mod capacity;
 mod controller;
 mod diversion;
 mod engine;
 mod environment;
 mod event;
-mod gaps;
 mod input;
 mod link;
 mod loopback;
 mod media;
 mod negotiate;
 mod output;
-mod overloads;
-mod pacer;
-mod peers;
 mod recording;
 mod referral;
 mod rejected_requests;
@@ -46,15 +41,16 @@ mod replaces;
 mod session_timer;
 mod stir;
 
-pub use capacity::CallCapacity;
 pub use controller::gained::GainedCall;
 pub use engine::{CallEngine, NewCall};
 pub use environment::MediaRelay;
+pub use environment::capacity::CallCapacity;
+pub use environment::gaps::Gap;
+pub use environment::overloads::Overloads;
 pub use event::{
     Authentication, DropReason, Event, Registration, RejectReason, TransferOutcome, Unconfirmed,
     rejected_invite,
 };
-pub use gaps::Gap;
 pub use holdline_leg::CallOptions;
 pub use holdline_registrar::{
     Directory, LoginCounts, NoUsers, RegistrarOptions, USERS, Unreadable,
@@ -64,4 +60,3 @@ pub use holdline_routing::Addresses;
 pub use input::Input;
 pub use loopback::is_loopback_request;
 pub use output::{CallPush, Output, Query, Undecided};
-pub use overloads::Overloads;

@@ -30,8 +30,8 @@ use super::listing::Listing;
 use super::scope::metering::CallSource;
 use super::scope::{Agenda, CallLeg, Ctx, Outbox};
 use super::{Call, CallInput, inherited_legs};
-use crate::capacity::CapacityGuard;
 use crate::environment::Environment;
+use crate::environment::capacity::CapacityGuard;
 
 const READS_BACK: &str = "what was encoded can be decoded";
 

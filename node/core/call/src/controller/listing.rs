@@ -45,7 +45,7 @@ pub(crate) fn peer_of(record: &CallRecord, leg: LegId) -> Option<Flow> {
     }
     let flow =
         record.leg(leg).filter(|leg| leg.state == LegState::Connected)?.dialog.as_ref()?.flow;
-    (flow.peer != flow.local).then(|| crate::peers::key(flow))
+    (flow.peer != flow.local).then(|| crate::environment::peers::key(flow))
 }
 
 impl Listing {

@@ -37,6 +37,8 @@ pub(crate) mod sender;
 mod setup;
 mod standalone;
 
+use dialog::{hangup, liveness};
+use handlers::{Commit, Handlers};
 use holdline_leg::reply::ErrorResponse;
 use holdline_leg::{Leg, LegView, RequestKind, Served};
 use holdline_model::limit::{LimitReason, LimitRejection};
@@ -49,12 +51,10 @@ use holdline_model::{
 use holdline_sip::message::{Message, Method, ParseError, ReceivedRequest};
 use scope::caller_wait::CallerWait;
 
-use crate::capacity::CapacityGuard;
+use crate::environment::capacity::CapacityGuard;
 use crate::event::rejected_record;
 use crate::rejection::Rejection as Rejected;
 use crate::{DropReason, Event, Output, Query, RejectReason, Undecided};
-use dialog::{hangup, liveness};
-use handlers::{Commit, Handlers};
 pub(crate) use idle::{IdleCall, SettledCall, has_nothing_to_resend};
 use recording::siprec;
 pub(crate) use scope::PendingOrder;

@@ -17,8 +17,8 @@ use super::CallEngine;
 use super::identify::{Identified, claimed_caller, reject_from, without_tech_prefix};
 use super::read_barrier::AwaitingApply;
 use crate::admission::{Caller, IdentifiedCall, calling_user, is_emergency, named_dialogs};
-use crate::capacity::Originator;
 use crate::controller::{CallInput, NO_DIALOG};
+use crate::environment::capacity::Originator;
 use crate::rejection::Rejection;
 use crate::{DropReason, RejectReason, session_timer};
 

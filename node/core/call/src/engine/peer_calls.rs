@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use holdline_model::{CallId, Flow, Name};
 
 use crate::controller::listing::CallPeers;
-use crate::peers::PeerCall;
+use crate::environment::peers::PeerCall;
 
 /// Invariant: a peer without calls has no entry.
 #[derive(Debug, Default)]

@@ -10,8 +10,8 @@ use holdline_routing::{Originate, Routing};
 
 use super::CallEngine;
 use super::call_table::CallTable;
-use crate::capacity::Originator;
 use crate::controller::over_quota;
+use crate::environment::capacity::Originator;
 use crate::{Event, RejectReason, USERS};
 
 /// The keys of the API calls whose admission may be in flight. Once a call is admitted, apply

@@ -1,4 +1,4 @@
-//! Sends the probes of [`crate::peers`], and passes what they show to the calls and to trunk health.
+//! Sends the probes of [`crate::environment::peers`], and passes what they show to the calls and to trunk health.
 
 use holdline_model::{
     CallId, CallIdentifier, CallIdentifiers, CallRecord, Flow, LegId, Millis, Name, Target,
@@ -11,7 +11,7 @@ use rand::Rng as _;
 use super::CallEngine;
 use crate::controller::CallInput;
 use crate::controller::listing::peer_of;
-use crate::peers::Pace;
+use crate::environment::peers::Pace;
 use crate::{Event, Output};
 
 /// A peer's first probe comes in this period after its first call, so that it is soon known to respond.

@@ -1,6 +1,6 @@
 //! Finds out whether a party that may have died is still there.
 //!
-//! A *doubt* begins when a relayed leg falls silent, or when [`crate::peers`] suspects its peer. The party
+//! A *doubt* begins when a relayed leg falls silent, or when [`crate::environment::peers`] suspects its peer. The party
 //! is then asked with an OPTIONS in its dialog. Any message or audio from it ends the doubt. It is dead if
 //! it has lost the dialog, or if it stays silent although it is known to respond to OPTIONS.
 //!
@@ -20,7 +20,7 @@ use super::rescue;
 use crate::controller::dialog::{liveness, reinvite};
 use crate::controller::listing::peer_of;
 use crate::controller::scope::{CallEvent, Scope, Then, closing, relocation};
-use crate::peers::PeerHealth;
+use crate::environment::peers::PeerHealth;
 
 /// How long a party may ignore the question. A phone that was without a network for 20 s gets a
 /// retransmission after 24 s over UDP, and after 26 s over TCP.

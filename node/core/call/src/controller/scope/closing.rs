@@ -9,7 +9,7 @@ use holdline_model::{
 use holdline_sip::message::{Message, Method};
 
 use super::{CallEvent, Scope, Trigger};
-use crate::gaps::{Hangup, Notice};
+use crate::environment::gaps::{Hangup, Notice};
 use crate::negotiate::Negotiations;
 
 /// Records until when a new request other than BYE, or a final response, shows that a leg's peer had not

@@ -16,8 +16,8 @@ use holdline_model::{CallChange, CallRecord, LegId, Millis, Name, Target};
 use holdline_registrar::Registrar;
 use serde::{Deserialize, Serialize};
 
-use crate::capacity::{CapacityGuard, Originator, bytes_of};
 use crate::environment::Environment;
+use crate::environment::capacity::{CapacityGuard, Originator, bytes_of};
 
 /// The commits that every call may make. An ordinary call needs five.
 const ALLOWANCE: u64 = 16;

@@ -30,7 +30,7 @@ use holdline_sip::message::{Builder, HeaderName, Message, Method, ReceivedReques
 
 use super::scope::{TOO_MANY, is_from};
 use super::{CallFate, Ctx, NO_DIALOG};
-use crate::capacity::{CapacityGuard, Originator, bytes_of};
+use crate::environment::capacity::{CapacityGuard, Originator, bytes_of};
 use crate::{DropReason, Event, Output, RejectReason, Undecided};
 
 pub(crate) use watch::DIALOG_INFO;

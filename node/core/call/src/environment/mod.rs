@@ -1,4 +1,13 @@
 //! The read-only environment of an engine: options, routing, DNS results and listeners.
+//!
+//! It also holds what is known about the node and its peers: the memory of calls (`capacity`), the turns of
+//! each trunk (`pacer`), `overloads` of media, the `gaps` in our service, and the health of `peers`.
+
+pub(crate) mod capacity;
+pub(crate) mod gaps;
+pub(crate) mod overloads;
+mod pacer;
+pub(crate) mod peers;
 
 use std::num::NonZeroU32;
 use std::sync::Arc;
@@ -64,8 +73,8 @@ pub(crate) struct Environment {
     pub(crate) resumed_at: Millis,
     /// When that lapse began, if the engine had slots then.
     pub(crate) lapsed_at: Option<Millis>,
-    pub(crate) gaps: crate::gaps::Gaps,
-    pub(crate) peers: crate::peers::Peers,
+    pub(crate) gaps: gaps::Gaps,
+    pub(crate) peers: peers::Peers,
     /// The cluster's format, which decides what may be proposed.
     pub(crate) format: Format,
 }
@@ -94,8 +103,8 @@ impl Environment {
             lease: Duration::ZERO,
             resumed_at: Millis::default(),
             lapsed_at: None,
-            gaps: crate::gaps::Gaps::default(),
-            peers: crate::peers::Peers::default(),
+            gaps: gaps::Gaps::default(),
+            peers: peers::Peers::default(),
             format: Format::V2,
         }
     }

@@ -18,7 +18,7 @@ use holdline_model::{Admission, CallRecord, LegRecord, Name, Phase};
 use holdline_registrar::Registrar;
 use parking_lot::Mutex;
 
-use crate::pacer::TrunkPacer;
+use super::pacer::TrunkPacer;
 
 /// The capacity accounting of a node, shared by its engines.
 #[derive(Debug, Default)]
