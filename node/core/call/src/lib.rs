@@ -20,7 +20,6 @@
 #![warn(clippy::wildcard_enum_match_arm, clippy::float_arithmetic, clippy::iter_over_hash_type)]
 
 mod admission;
-mod announcements;
 mod caller_id;
 mod controller;
 mod diversion;
@@ -31,9 +30,7 @@ mod input;
 mod link;
 mod loopback;
 mod media;
-mod negotiate;
 mod output;
-mod recording;
 mod referral;
 mod rejected_requests;
 mod rejection;

@@ -148,7 +148,7 @@ impl Call {
         is_successor: bool,
     ) -> Option<Self> {
         ctx.out.announcer.prepare(ctx.now, ctx.env, &*ctx.users.directory, &mut admit);
-        crate::recording::prepare(&ctx.env.routing, &*ctx.users.directory, &mut admit);
+        crate::media::recording::prepare(&ctx.env.routing, &*ctx.users.directory, &mut admit);
         let record = CallRecord::admitted(call, Step(0), epoch, ctx.now, &admit);
         let mut this = Self::new(ctx, record, epoch, Vec::with_capacity(2));
         let arrived = invite.arrived().unwrap_or(ctx.now);

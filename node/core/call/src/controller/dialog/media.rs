@@ -16,10 +16,10 @@ use holdline_sip::message::{HeaderName, Message, Method, ReceivedRequest};
 use super::liveness::Liveness;
 use super::{hangup, join};
 use crate::controller::scope::{Scope, TOO_MANY, Then, relocation};
+use crate::media::negotiate::Negotiations;
 use crate::media::{
     bad_media, check_recordable, has_ports, lacks_relay, reason_phrase, return_to_former, successor,
 };
-use crate::negotiate::Negotiations;
 use crate::rejection::Rejection;
 use crate::{DropReason, RejectReason};
 

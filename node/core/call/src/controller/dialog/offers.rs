@@ -10,7 +10,7 @@ use holdline_sip::message::{Message, Method, ReceivedRequest};
 
 use crate::controller::scope::{CallEvent, Scope, TOO_MANY, Then, Trigger};
 use crate::media::bad_media;
-use crate::negotiate::Negotiations;
+use crate::media::negotiate::Negotiations;
 use crate::rejection::Rejection;
 
 /// Returns whether a request can be relayed in `dialog` now. Otherwise it returns with a commit.

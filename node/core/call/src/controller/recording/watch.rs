@@ -19,7 +19,7 @@ use crate::controller::dialog::liveness::Liveness;
 use crate::controller::dialog::{hangup, join};
 use crate::controller::scope::{Scope, Then};
 use crate::controller::setup::bridge::Bridge;
-use crate::negotiate::Negotiations;
+use crate::media::negotiate::Negotiations;
 
 /// How often the events are read unprompted during an announcement, because an
 /// [`crate::Input::AudioEvent`] may be lost.

@@ -10,7 +10,7 @@ use holdline_sip::message::{Message, Method};
 
 use super::{CallEvent, Scope, Trigger};
 use crate::environment::gaps::{Hangup, Notice};
-use crate::negotiate::Negotiations;
+use crate::media::negotiate::Negotiations;
 
 /// Records until when a new request other than BYE, or a final response, shows that a leg's peer had not
 /// hung up.

@@ -42,8 +42,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::environment::Environment;
 use crate::event::rejected_invite;
+use crate::media::negotiate::Negotiations;
 use crate::media::{self, Planner};
-use crate::negotiate::Negotiations;
 use crate::rejected_requests::RejectedRequests;
 use crate::rejection::Rejection;
 use crate::stir::passport;
@@ -256,7 +256,7 @@ pub(crate) struct Outbox {
     pub(crate) queries: WaitQueue<CallId, (Query, CallEvent)>,
     /// Orders that wait for their call, or for their own commit.
     pub(crate) orders: WaitQueue<CallId, PendingOrder>,
-    pub(super) announcer: crate::announcements::Announcer,
+    pub(super) announcer: crate::media::announcements::Announcer,
     pub(crate) rejected: RejectedRequests,
 }
 
@@ -276,7 +276,7 @@ impl Default for Outbox {
             waiting: WaitQueue::new("proposal", usize::MAX),
             queries: WaitQueue::new("dns", MAX_QUERIES),
             orders: WaitQueue::new("order", usize::MAX).max_per_key(MAX_ORDERS),
-            announcer: crate::announcements::Announcer::default(),
+            announcer: crate::media::announcements::Announcer::default(),
             rejected: RejectedRequests::default(),
         }
     }

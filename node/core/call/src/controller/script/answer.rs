@@ -24,8 +24,8 @@ use crate::controller::dialog::join::may_reoffer;
 use crate::controller::scope::{Scope, Then};
 use crate::controller::setup::bridge;
 use crate::controller::setup::own_response::{is_reliable, response};
+use crate::media::negotiate::Negotiations;
 use crate::media::{reason_phrase, successor};
-use crate::negotiate::Negotiations;
 
 const CALLER: LegId = LegId::Inbound;
 

@@ -35,8 +35,7 @@ use crate::controller::scope::{
     CallEvent, DialReason, Scope, Then, Trigger, Unreached, callee_dialog, is_bridging,
 };
 use crate::event::rejected_record;
-use crate::media::reason_phrase;
-use crate::negotiate;
+use crate::media::{negotiate, reason_phrase};
 use crate::{DropReason, Event, RejectReason, TransferOutcome, session_timer};
 
 const REQUEST_TIMEOUT: u16 = 408;
@@ -879,7 +878,7 @@ pub(crate) fn dial(cx: &mut Scope<'_>, mut party: Dial, reason: DialReason) {
         }
     }
     party.recordings =
-        crate::recording::of_party(&env.routing, &*cx.users.directory, record, &party);
+        crate::media::recording::of_party(&env.routing, &*cx.users.directory, record, &party);
     let then = Then::Dial(reason);
     if !party.targets.is_empty() {
         return cx.propose(CallChange::Dial(Box::new(party)), then);

@@ -14,8 +14,8 @@ use holdline_model::{Admit, Cause, EndReason, Millis, Name, Pricing, Sdp};
 use holdline_registrar::Directory;
 use holdline_routing::Occasion;
 
+use super::customer_of;
 use crate::environment::Environment;
-use crate::media::customer_of;
 
 /// The announcements of one tenant in one engine: 2 per second with a burst of 20. They are free, so
 /// this bounds the ports and the CPU time that a tenant can take with them.

@@ -1,5 +1,12 @@
 //! Decides whether a call is relayed, at which addresses, and how many ports it needs
 //! (docs/concepts/internals/media.md). Apply chooses the ports.
+//!
+//! The submodules plan the rest of a call's media: its offers and answers (`negotiate`), its
+//! `announcements`, and its `recording`.
+
+pub(crate) mod announcements;
+pub(crate) mod negotiate;
+pub(crate) mod recording;
 
 use std::cell::OnceCell;
 use std::collections::BTreeSet;
@@ -26,9 +33,9 @@ use holdline_sdp::{
     gains_by_transcoding, inspect, may_reoffer, peer_sdp,
 };
 use holdline_sip::message::{Message, Rport, Uri};
+use negotiate::Negotiations;
 
 use crate::environment::Environment;
-use crate::negotiate::Negotiations;
 use crate::rejection::Rejection;
 use crate::{RejectReason, link};
 
