@@ -20,12 +20,11 @@
 #![warn(clippy::wildcard_enum_match_arm, clippy::float_arithmetic, clippy::iter_over_hash_type)]
 
 mod admission;
-mod caller_id;
 mod controller;
-mod diversion;
 mod engine;
 mod environment;
 mod event;
+mod identity;
 mod input;
 mod link;
 mod loopback;
@@ -36,7 +35,6 @@ mod rejected_requests;
 mod rejection;
 mod replaces;
 mod session_timer;
-mod stir;
 
 pub use controller::gained::GainedCall;
 pub use engine::{CallEngine, NewCall};

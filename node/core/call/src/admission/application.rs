@@ -14,8 +14,9 @@ use holdline_sip::header::diversion::{DIVERSION, HISTORY_INFO};
 use holdline_sip::message::{Address, Message, Method};
 
 use super::Unroutable;
-use crate::stir::verify::is_caller;
-use crate::{RejectReason, caller_id, diversion};
+use crate::RejectReason;
+use crate::identity::stir::verify::is_caller;
+use crate::identity::{caller_id, diversion};
 
 /// Checks that a request may go to an application, which takes only calls.
 pub(super) fn check(method: &Method) -> Result<(), Unroutable> {

@@ -24,7 +24,8 @@ use super::{CallNumbers, Caller, Destinations, Unroutable};
 use super::{account, application, emergency, rating, terms};
 use crate::controller::{Outbox, rejection_of};
 use crate::environment::Environment;
-use crate::{DropReason, caller_id, diversion, session_timer};
+use crate::identity::{caller_id, diversion};
+use crate::{DropReason, session_timer};
 
 /// Builds the admission of one call, or completes the targets that a redirect adds to it. See
 /// [`super::Router`] for the fields.

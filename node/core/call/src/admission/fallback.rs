@@ -19,7 +19,7 @@ use super::on_behalf::{Order, Payer};
 use super::rewrite::HeaderEdits;
 use super::{CallNumbers, Caller, NamedDialogs, Router, Unroutable};
 use crate::USERS;
-use crate::diversion;
+use crate::identity::diversion;
 
 impl Router<'_> {
     /// Finds the targets of a call from all the destinations of its number, and leaves the first

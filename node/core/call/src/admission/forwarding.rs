@@ -26,11 +26,11 @@ use super::parties::Parties;
 use super::rewrite::{asserted_numbers, with_uri};
 use super::transfer::uri_of;
 use super::{Caller, IdentifiedCall, Router, is_emergency};
-use crate::caller_id::{ANONYMOUS_NUMBER, is_anonymous_number};
-use crate::diversion;
-use crate::stir::IDENTITY;
-use crate::stir::number::{digits, in_identity, is_format_of};
-use crate::{USERS, caller_id};
+use crate::USERS;
+use crate::identity::caller_id::{ANONYMOUS_NUMBER, is_anonymous_number};
+use crate::identity::stir::IDENTITY;
+use crate::identity::stir::number::{digits, in_identity, is_format_of};
+use crate::identity::{caller_id, diversion};
 
 /// The most signatures that are taken from the original call: its own, and those of earlier diversions.
 const MAX_IDENTITIES: usize = 6;

@@ -199,7 +199,7 @@ impl Caller {
         let forwarded = self.forwarding.as_ref().map(|forwarding| forwarding.caller.as_str());
         // An extension or a user's name is replaced before the call leaves its tenant.
         let presented = (self.presented.as_deref().or(forwarded)).filter(|number| {
-            number.starts_with('+') || crate::caller_id::is_anonymous_number(number)
+            number.starts_with('+') || crate::identity::caller_id::is_anonymous_number(number)
         });
         CallOrigin {
             now: env.utc_offset.to_utc(now),

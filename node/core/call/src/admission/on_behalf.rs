@@ -31,8 +31,9 @@ use super::screening::Departure;
 use super::transfer::{authorized, replaced, uri_of};
 use super::{Caller, IdentifiedCall, NamedDialogs, Router, Unroutable};
 use crate::environment::Environment;
+use crate::identity::caller_id;
 use crate::replaces::DialogLookup as _;
-use crate::{USERS, caller_id, link, referral};
+use crate::{USERS, link, referral};
 
 /// The URI in an INVITE of which only the absence of other headers matters.
 const BLANK: &str = "sip:blank.invalid";

@@ -15,7 +15,8 @@ use holdline_sip::message::{Address, Builder, HeaderName, Message, Uri};
 use super::Caller;
 use super::transfer::uri_of;
 use crate::environment::Environment;
-use crate::{USERS, caller_id, link};
+use crate::identity::caller_id;
+use crate::{USERS, link};
 
 /// Decides which parties a tenant may dial, and which it may present.
 #[derive(Clone, Copy, Debug)]

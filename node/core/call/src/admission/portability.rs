@@ -15,8 +15,8 @@ use holdline_sip::message::Message;
 use super::numbers::as_admitted;
 use super::rewrite::Rewriter;
 use super::{Caller, Router};
-use crate::caller_id::without_parameters;
 use crate::controller::Redirected;
+use crate::identity::caller_id::without_parameters;
 
 /// A call, and its target that has responded with a redirect.
 #[derive(Clone, Copy, Debug)]

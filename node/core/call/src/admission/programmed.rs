@@ -18,8 +18,9 @@ use super::on_behalf::{Order, Payer};
 use super::rewrite::HeaderEdits;
 use super::transfer::uri_of;
 use super::{Caller, NamedDialogs, Router};
+use crate::USERS;
 use crate::controller::Outbox;
-use crate::{USERS, caller_id};
+use crate::identity::caller_id;
 
 /// How many parties of a new call's verbs are planned in advance. Each may cost a signature.
 const MAX_CHECKED: usize = 16;

@@ -44,8 +44,8 @@ use super::rewrite::Rewriter;
 use super::{CallNumbers, Caller, Destinations, Router, Unroutable};
 use crate::DropReason;
 use crate::controller::Redirected;
-use crate::stir::IDENTITY;
-use crate::stir::passport::Passports;
+use crate::identity::stir::IDENTITY;
+use crate::identity::stir::passport::Passports;
 
 impl Router<'_> {
     /// Resolves the redirect that a leg has received. Returns `None` if it must not be followed.

@@ -15,9 +15,10 @@ use holdline_routing::{
 };
 use holdline_sip::message::{Address, Header, ListItems, Message, Uri};
 
-use crate::caller_id::{ASSERTING, is_allowed};
-use crate::stir::number::in_identity as number_in;
-use crate::{USERS, caller_id};
+use crate::USERS;
+use crate::identity::caller_id;
+use crate::identity::caller_id::{ASSERTING, is_allowed};
+use crate::identity::stir::number::in_identity as number_in;
 
 /// The headers to add to the INVITE to one target, and the names of those to remove.
 pub(super) type HeaderEdits = (AddedFields, Vec<String>);

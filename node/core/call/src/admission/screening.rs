@@ -15,7 +15,8 @@ use super::Caller;
 use super::parties::Parties;
 use super::stir::Presented;
 use super::transfer::uri_of;
-use crate::{USERS, caller_id};
+use crate::USERS;
+use crate::identity::caller_id;
 
 /// A call that leaves the tenant of the party that pays for it.
 #[derive(Debug)]

@@ -18,11 +18,11 @@ use super::rewrite::{DraftInvite, HeaderEdits, items, rewritten};
 use super::transfer::uri_of;
 use super::{Caller, Router};
 use crate::Event;
-use crate::caller_id::ASSERTING;
 use crate::controller::Outbox;
 use crate::environment::Environment;
-use crate::stir::passport::{Claims, Kind, Passport, Passports};
-use crate::stir::{IDENTITY, number, verify, verstat};
+use crate::identity::caller_id::ASSERTING;
+use crate::identity::stir::passport::{Claims, Kind, Passport, Passports};
+use crate::identity::stir::{IDENTITY, number, verify, verstat};
 
 /// Edits the targets of one call. See [`Router`] for the fields.
 #[derive(Debug)]

@@ -27,8 +27,8 @@ use holdline_sip::message::{HeaderName, Message, ReceivedRequest};
 use super::Call;
 use super::scope::{CallLeg, dialog_of, is_from};
 use crate::DropReason;
-use crate::caller_id::{is_anonymous, screen_in_dialog};
 use crate::environment::Environment;
+use crate::identity::caller_id::{is_anonymous, screen_in_dialog};
 
 impl Call {
     /// Returns the caller's INVITE, while its transaction is running.

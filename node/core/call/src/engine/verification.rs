@@ -16,8 +16,8 @@ use super::CallEngine;
 use crate::admission::{IdentifiedCall, is_emergency};
 use crate::controller::Outbox;
 use crate::environment::Environment;
+use crate::identity::stir::verify::{Missing, Verifier, failed};
 use crate::rejected_requests;
-use crate::stir::verify::{Missing, Verifier, failed};
 use crate::{Output, Query};
 
 /// The calls that wait for a certificate.

@@ -42,11 +42,11 @@ use serde::{Deserialize, Serialize};
 
 use crate::environment::Environment;
 use crate::event::rejected_invite;
+use crate::identity::stir::passport;
 use crate::media::negotiate::Negotiations;
 use crate::media::{self, Planner};
 use crate::rejected_requests::RejectedRequests;
 use crate::rejection::Rejection;
-use crate::stir::passport;
 use crate::{DropReason, Event, Output, Query, RejectReason};
 pub(super) use then::{DialReason, RecorderStep, Then};
 

@@ -11,8 +11,8 @@ use holdline_routing::{
 };
 use holdline_sip::message::{Address, Builder, Header, Identity, ListItems, Message, Uri};
 
+use super::stir::number::in_identity as number_in;
 use crate::environment::Environment;
-use crate::stir::number::in_identity as number_in;
 
 /// Returns the default From, without a tag: the caller's identity, or anonymous if it is withheld
 /// from a registered user.
