@@ -26,15 +26,13 @@ mod environment;
 mod event;
 mod identity;
 mod input;
-mod link;
 mod loopback;
 mod media;
 mod output;
-mod referral;
 mod rejected_requests;
 mod rejection;
-mod replaces;
 mod session_timer;
+mod transfer;
 
 pub use controller::gained::GainedCall;
 pub use engine::{CallEngine, NewCall};

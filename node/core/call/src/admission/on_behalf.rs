@@ -30,10 +30,11 @@ use super::rewrite::HeaderEdits;
 use super::screening::Departure;
 use super::transfer::{authorized, replaced, uri_of};
 use super::{Caller, IdentifiedCall, NamedDialogs, Router, Unroutable};
+use crate::USERS;
 use crate::environment::Environment;
 use crate::identity::caller_id;
-use crate::replaces::DialogLookup as _;
-use crate::{USERS, link, referral};
+use crate::transfer::replaces::DialogLookup as _;
+use crate::transfer::{link, referral};
 
 /// The URI in an INVITE of which only the absence of other headers matters.
 const BLANK: &str = "sip:blank.invalid";

@@ -14,9 +14,10 @@ use holdline_sip::message::{Address, Builder, HeaderName, Message, Uri};
 
 use super::Caller;
 use super::transfer::uri_of;
+use crate::USERS;
 use crate::environment::Environment;
 use crate::identity::caller_id;
-use crate::{USERS, link};
+use crate::transfer::link;
 
 /// Decides which parties a tenant may dial, and which it may present.
 #[derive(Clone, Copy, Debug)]

@@ -12,7 +12,7 @@ use holdline_sip::header::replaces::DialogName;
 use holdline_sip::message::{HeaderName, Message};
 
 use super::Caller;
-use crate::replaces::{self, DialogLookup as _};
+use crate::transfer::replaces::{self, DialogLookup as _};
 
 /// The resolved dialog references of an INVITE.
 #[derive(Debug, Default)]

@@ -61,9 +61,10 @@ use crate::controller::{
     Call, CallEvent, CallInput, Ctx, NO_DIALOG, Outbox, StandaloneInput, is_redirection, sender,
 };
 use crate::environment::Environment;
+use crate::transfer::link;
 use crate::{
     CallCapacity, CallOptions, DropReason, Event, GainedCall, Input, Output, Query, RejectReason,
-    Undecided, link, loopback,
+    Undecided, loopback,
 };
 pub use load_shedding::NewCall;
 use outages::Outages;

@@ -11,7 +11,7 @@ use holdline_sip::message::{HeaderName, ReceivedRequest};
 use super::CallEngine;
 use crate::admission::PartyOrder;
 use crate::controller::{CallEvent, CallInput, Referred, Unreached};
-use crate::replaces::DialogLookup as _;
+use crate::transfer::replaces::DialogLookup as _;
 
 impl CallEngine {
     /// Routes the parties that the call that was just handled has asked for.

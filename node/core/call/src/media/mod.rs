@@ -35,9 +35,10 @@ use holdline_sdp::{
 use holdline_sip::message::{Message, Rport, Uri};
 use negotiate::Negotiations;
 
+use crate::RejectReason;
 use crate::environment::Environment;
 use crate::rejection::Rejection;
-use crate::{RejectReason, link};
+use crate::transfer::link;
 
 /// Returns the response to an offer that cannot be relayed.
 pub(crate) const fn bad_media(error: SdpError) -> Rejection {

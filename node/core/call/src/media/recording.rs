@@ -17,7 +17,7 @@ use holdline_model::{
 use holdline_registrar::Directory;
 use holdline_routing::{RecordingMode, Routing, TrunkRole};
 
-use crate::link;
+use crate::transfer::link;
 
 /// Collects the recordings for the parties of one admission or one `Dial`.
 #[derive(Debug)]

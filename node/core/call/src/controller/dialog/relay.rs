@@ -34,7 +34,8 @@ use crate::controller::scope::{
 };
 use crate::controller::setup::bridge::is_in_early_dialog;
 use crate::rejection::Rejection;
-use crate::{DropReason, RejectReason, replaces, session_timer};
+use crate::transfer::replaces;
+use crate::{DropReason, RejectReason, session_timer};
 
 /// How many rejected requests a call remembers, to handle their retransmissions and responses to
 /// copies that a previous owner relayed.

@@ -38,8 +38,9 @@ use crate::controller::scope::{
 use crate::controller::setup::bridge::Bridge;
 use crate::controller::setup::dialer;
 use crate::rejection::Rejection;
-use crate::replaces::{self, DialogLookup as _};
-use crate::{DropReason, Event, RejectReason, TransferOutcome, link, referral};
+use crate::transfer::replaces::{self, DialogLookup as _};
+use crate::transfer::{link, referral};
+use crate::{DropReason, Event, RejectReason, TransferOutcome};
 
 /// The lifetime of the subscription that we announce, in seconds. It covers the longest ringing.
 const SUBSCRIPTION_S: u32 = 600;

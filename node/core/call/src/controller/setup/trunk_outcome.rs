@@ -11,9 +11,10 @@ use holdline_routing::{CallOutcome, InviteOutcome, Trunk};
 use holdline_sip::header::retry_after;
 use holdline_sip::message::Message;
 
+use crate::Event;
 use crate::controller::scope::Scope;
 use crate::identity::caller_id::without_parameters;
-use crate::{Event, link};
+use crate::transfer::link;
 
 /// A target that takes longer to ring is slow. This is the mean post-selection delay that ITU-T E.721
 /// allows for international calls.

@@ -11,7 +11,7 @@ use holdline_routing::{Routing, Trunk, TrunkRole, is_number};
 use holdline_sip::header::refer::{referrer, replaces_in, target};
 use holdline_sip::message::{HeaderName, Message, Uri};
 
-use crate::replaces;
+use super::replaces;
 
 /// Returns the trunk to which the INVITE for a REFER from `transferor` goes back, or `None` if its
 /// target is to be routed.
