@@ -29,7 +29,6 @@ mod input;
 mod loopback;
 mod media;
 mod output;
-mod rejected_requests;
 mod rejection;
 mod session_timer;
 mod transfer;

@@ -10,7 +10,7 @@ use super::CallEngine;
 use super::identify::{claimed_caller, without_tech_prefix};
 use crate::Input;
 use crate::admission::is_emergency;
-use crate::rejected_requests::creates_record;
+use crate::rejection::recent::creates_record;
 
 /// An INVITE that would create a call, or a MESSAGE, NOTIFY or SUBSCRIBE that would create a record.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -21,7 +21,7 @@ use holdline_sip::message::{Message, ReceivedRequest};
 use crate::Output;
 use crate::admission::{Caller, IdentifiedCall};
 use crate::controller::Outbox;
-use crate::rejected_requests;
+use crate::rejection::recent;
 
 /// The requests that wait for this node to catch up with the log.
 #[derive(Debug)]
@@ -71,7 +71,7 @@ impl AwaitingApply {
 impl ReadBarrier {
     /// Returns whether a request matches a waiting transaction (RFC 3261 sections 17.2.3 and 9.1).
     pub(crate) fn holds(&self, request: &Message) -> bool {
-        !self.waiting.is_empty() && self.waiting.contains(&rejected_requests::key(request))
+        !self.waiting.is_empty() && self.waiting.contains(&recent::key(request))
     }
 
     pub(crate) const fn has_capacity(&self) -> bool {
@@ -81,7 +81,7 @@ impl ReadBarrier {
     /// Holds a request until this node has applied everything committed so far. The caller must
     /// have checked [`ReadBarrier::has_capacity`].
     pub(crate) fn hold(&mut self, out: &mut Outbox, waiting: AwaitingApply) {
-        let ticket = rejected_requests::key(&waiting.request().message);
+        let ticket = recent::key(&waiting.request().message);
         if self.waiting.push(ticket, waiting).is_ok() {
             out.outputs.push_back(Output::CatchUp { ticket });
         }

@@ -17,7 +17,7 @@ use crate::admission::{IdentifiedCall, is_emergency};
 use crate::controller::Outbox;
 use crate::environment::Environment;
 use crate::identity::stir::verify::{Missing, Verifier, failed};
-use crate::rejected_requests;
+use crate::rejection::recent;
 use crate::{Output, Query};
 
 /// The calls that wait for a certificate.
@@ -59,7 +59,7 @@ impl Default for AwaitingCertificates {
 impl AwaitingCertificates {
     /// Returns whether a request matches a waiting transaction.
     pub(crate) fn holds(&self, request: &Message) -> bool {
-        !self.waiting.is_empty() && self.transactions.contains(&rejected_requests::key(request))
+        !self.waiting.is_empty() && self.transactions.contains(&recent::key(request))
     }
 
     pub(crate) fn next_timer(&self) -> Option<Millis> {
@@ -75,7 +75,7 @@ impl AwaitingCertificates {
 
     /// Forgets a call that has left the queue.
     fn release(&mut self, Unverified { call, weight, .. }: &Unverified) {
-        self.transactions.remove(&rejected_requests::key(&call.request.message));
+        self.transactions.remove(&recent::key(&call.request.message));
         if let Some((tenant, held)) = self.weights.remove_entry(&call.caller.tenant) {
             self.weights.extend((held > *weight).then(|| (tenant, held - *weight)));
         }
@@ -108,7 +108,7 @@ impl AwaitingCertificates {
         };
         let deadline = *since + times.fetch_timeout;
         let slot = call.slot;
-        let transaction = rejected_requests::key(&call.request.message);
+        let transaction = recent::key(&call.request.message);
         let is_first = !self.waiting.contains(&url);
         let tenant = call.caller.tenant.clone();
         let has_quota = env.quota_of(&tenant, &call.caller.trunk).is_some();

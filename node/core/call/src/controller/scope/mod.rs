@@ -45,8 +45,8 @@ use crate::event::rejected_invite;
 use crate::identity::stir::passport;
 use crate::media::negotiate::Negotiations;
 use crate::media::{self, Planner};
-use crate::rejected_requests::RejectedRequests;
 use crate::rejection::Rejection;
+use crate::rejection::recent::RejectedRequests;
 use crate::{DropReason, Event, Output, Query, RejectReason};
 pub(super) use then::{DialReason, RecorderStep, Then};
 

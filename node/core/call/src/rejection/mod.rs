@@ -1,5 +1,7 @@
 //! A rejected request: the response that its sender receives, and the reason that is reported.
 
+pub(crate) mod recent;
+
 use holdline_leg::reply::ErrorResponse;
 
 use crate::RejectReason;

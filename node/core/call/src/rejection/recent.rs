@@ -14,7 +14,7 @@ use holdline_leg::reply::ErrorResponse;
 use holdline_model::{Millis, limits};
 use holdline_sip::message::{Message, Method};
 
-use crate::rejection::Rejection;
+use super::Rejection;
 
 /// Recently rejected requests.
 #[derive(Debug, Default)]
