@@ -33,8 +33,9 @@ use super::script::interpreter::{self, Interpreter};
 use super::script::orders::{self, Orders};
 use super::script::{announcement, audio, vacancy};
 use super::setup::bridge::{self, Bridge};
-use super::setup::dialer::{self, Dialer};
+use super::setup::dialer::Dialer;
 use super::setup::{copies, fallback};
+use super::setup::{next_target, outcome, success};
 use crate::environment::Environment;
 use crate::{DropReason, Event, Query, RejectReason, TransferOutcome, Unconfirmed};
 
@@ -143,7 +144,8 @@ pub(super) fn on_unsent(cx: &mut Scope<'_>, leg: LegId, kind: RequestKind, metho
         }
         (RequestKind::Relayed(cseq), _) => _ = relay::fail(cx, leg, cseq),
         (RequestKind::Own(cseq), Method::Invite) => {
-            let status = if relocation::is_moving(cx, leg) { 408 } else { dialer::FLOW_FAILED };
+            let status =
+                if relocation::is_moving(cx, leg) { 408 } else { next_target::FLOW_FAILED };
             cx.push(CallEvent::OfferLost(leg, cseq, status));
         }
         _ => {}
@@ -206,7 +208,7 @@ impl Handlers {
         self.dialer.recover(cx, resend_at);
         for leg in &record.legs {
             if self.needs_ack(cx, leg) {
-                dialer::ack(cx, leg.id, Some(resend_at));
+                success::ack(cx, leg.id, Some(resend_at));
             }
             if leg.state == LegState::Releasing {
                 self.hangup.release(cx, leg.id, Some(resend_at));
@@ -276,7 +278,7 @@ impl Handlers {
         }
         for leg in &record.legs {
             if self.needs_ack(cx, leg) {
-                dialer::ack(cx, leg.id, None);
+                success::ack(cx, leg.id, None);
             }
             if !cx.is_finished() && leg.reinvite().is_some_and(|reinvite| !reinvite.is_pending()) {
                 _ = reinvite::recover(cx, leg.id, now);
@@ -631,7 +633,7 @@ impl Handlers {
             CallEvent::Seen(leg, flow) => self.relocator.on_seen(cx, leg, flow),
 
             CallEvent::HangUp => match cx.record.phase {
-                Phase::Inviting => dialer::cancel(cx, CancelCause::Admin, Some(event)),
+                Phase::Inviting => outcome::cancel(cx, CancelCause::Admin, Some(event)),
                 Phase::Answered | Phase::Confirmed => {
                     let cause = EndReason::AdminHangup.cause(200);
                     hangup::end(cx, &mut self.liveness, HangupBy::Admin, cause, Some(event));
@@ -645,7 +647,7 @@ impl Handlers {
             CallEvent::Routed(step, party) => self.script.on_routed(cx, step, *party),
             CallEvent::Forwarded(routed) => {
                 let (unreached, party) = *routed;
-                dialer::on_forward_routed(cx, unreached, party);
+                fallback::on_forward_routed(cx, unreached, party);
             }
             CallEvent::Notified(leg, cseq, status) => transfer::on_notified(cx, leg, cseq, status),
             CallEvent::Link(request) => self.transfers.on_link(cx, &self.bridge, request),
@@ -677,10 +679,10 @@ impl Handlers {
         let order = orders::transfer_order(&change);
         let forward = if let CallChange::Dial(party) = &change { party.fallback() } else { None };
         let cancels = matches!(&change, CallChange::Attempt(attempt) if attempt.cancels);
-        let next = dialer::skip_full_target(cx, change);
+        let next = next_target::skip_full_target(cx, change);
         if let Some(trigger) = trigger.as_ref().filter(|_| next.is_none()) {
             if let Some(forward) = forward {
-                return dialer::skip_forward(cx, forward, cause, trigger.clone());
+                return fallback::skip_forward(cx, forward, cause, trigger.clone());
             }
             if !is_transfer && fallback::start(cx, trigger, cancels) {
                 return;
@@ -689,7 +691,7 @@ impl Handlers {
         match (next, trigger) {
             // Its retry has changed, and with that what follows the commit.
             (Some(CallChange::BranchFailed(failed)), trigger) => {
-                dialer::end_branch(cx, *failed, trigger)
+                outcome::end_branch(cx, *failed, trigger)
             }
             (Some(change), _) => cx.propose(change, then),
             (None, _) if is_scripted => interpreter::skip(cx, &cause),
@@ -698,8 +700,10 @@ impl Handlers {
                 transfer::report(cx, TransferKind::Transfer, TransferOutcome::Rejected(cause));
                 self.relay.reject(cx, leg, &refer, RejectReason::Limited.with(error));
             }
-            (None, Some(redirect)) if is_transfer => dialer::not_forwarded(cx, cause, redirect),
-            (None, trigger) => dialer::on_all_full(cx, trigger),
+            (None, Some(redirect)) if is_transfer => {
+                next_target::not_forwarded(cx, cause, redirect)
+            }
+            (None, trigger) => outcome::on_all_full(cx, trigger),
         }
     }
 
@@ -809,9 +813,9 @@ impl Handlers {
             ..200 => self.on_ringing(cx, attempt, message),
             300.. => self.dialer.on_failure(cx, attempt, message),
             // A retransmission of the recorded 2xx: our ACK was lost, or is not yet allowed.
-            _ if dialer::is_recorded(cx.record, leg, &message) => {
+            _ if success::is_recorded(cx.record, leg, &message) => {
                 if self.may_ack(cx, leg) {
-                    dialer::ack(cx, leg, None);
+                    success::ack(cx, leg, None);
                 }
             }
             _ => {
@@ -822,9 +826,9 @@ impl Handlers {
                 };
                 let Some(change) = change else { return cx.out.dropped(DropReason::StrayResponse) };
                 let media = cx.media_after(&change);
-                if let Some(cause) = dialer::unusable(cx.record, media.as_ref(), &accepted) {
+                if let Some(cause) = success::unusable(cx.record, media.as_ref(), &accepted) {
                     let answer = CallEvent::Response(leg, RequestKind::Invite, message);
-                    return dialer::decline(cx, accepted, cause, answer);
+                    return success::decline(cx, accepted, cause, answer);
                 }
                 let then = match is_bridging(cx.record) {
                     true => Then::RelayAnswer { attempt, response: message },
@@ -990,7 +994,7 @@ impl Handlers {
     fn on_accepted(&mut self, cx: &mut Scope<'_>, attempt: u16) {
         let leg = LegId::Outbound(attempt);
         if self.may_ack(cx, leg) {
-            dialer::ack(cx, leg, None);
+            success::ack(cx, leg, None);
         }
         self.dialer.stop(cx);
     }
@@ -1021,11 +1025,11 @@ impl Handlers {
     /// Acts on the committed outcome of our own re-INVITE.
     fn on_offer_answered(&mut self, cx: &mut Scope<'_>, leg: LegId, status: u16, commit: &Commit) {
         let record = cx.record;
-        if !matches!(status, 481 | 408 | dialer::FLOW_FAILED) {
+        if !matches!(status, 481 | 408 | next_target::FLOW_FAILED) {
             self.liveness.mark_active(record, leg);
             self.bridge.on_activity(record, leg, &Method::Invite);
         }
-        if !matches!(status, 481 | 408 | dialer::FLOW_FAILED | 491 | 500) {
+        if !matches!(status, 481 | 408 | next_target::FLOW_FAILED | 491 | 500) {
             // The peer has the dialog, and no other INVITE in progress.
             self.reinvites.mark_acked(cx, leg);
             if leg == LegId::Inbound {
@@ -1063,7 +1067,7 @@ impl Handlers {
         } else if let Some(new) = ends.find(is_joined).filter(|_| !commit.was_late_offer) {
             self.liveness = Liveness::default();
             if record.leg(new).is_some_and(|leg| leg.ack.is_some()) {
-                dialer::ack(cx, new, None);
+                success::ack(cx, new, None);
             }
         }
         self.release_legs(cx, commit);
@@ -1107,9 +1111,9 @@ impl Handlers {
         }
         if cx.now.since(admission.at) >= cx.env.options.timers.transaction_timeout_ms() {
             // The commit took longer than the caller's Timer B, so the caller has given up.
-            let mut fail = dialer::canceled(CancelCause::Caller, cx.record.attempt);
+            let mut fail = outcome::canceled(CancelCause::Caller, cx.record.attempt);
             fail.cause = EndReason::AdmissionTimeout.cause(fail.cause.status);
-            return dialer::fail(cx, fail, None);
+            return outcome::fail(cx, fail, None);
         }
         bridge::send_trying(cx);
         self.dialer.start(cx);
@@ -1167,7 +1171,7 @@ impl Handlers {
     /// address, so an ACK that it may lack is repeated first.
     fn on_offer(&self, cx: &mut Scope<'_>, to: LegId) {
         if relocation::is_moving(cx, to) && self.is_ack_in_doubt(cx) && self.may_ack(cx, to) {
-            dialer::ack(cx, to, None);
+            success::ack(cx, to, None);
         }
         cx.leg(to).leg.cseq_committed();
         join::send_offer(cx, to, None);
@@ -1185,7 +1189,7 @@ impl Handlers {
             let is_acked = commit.acked.contains(&Some(leg.id)) || commit.notified == Some(leg.id);
             let is_repeated = is_ack_in_doubt && leg.state == LegState::Releasing;
             if leg.id != LegId::Inbound && (!is_acked || is_repeated) {
-                dialer::ack(cx, leg.id, None);
+                success::ack(cx, leg.id, None);
             }
             if leg.state == LegState::Releasing {
                 self.hangup.release(cx, leg.id, None);
@@ -1349,7 +1353,7 @@ fn report(cx: &mut Scope<'_>, change: &CallChange, cdr: Option<CdrId>) {
 /// Stops retransmitting the 2xx, and sends the callee an ACK that has waited for the SDP answer.
 fn on_confirmed(cx: &mut Scope<'_>, commit: &Commit) {
     if let Some(callee) = cx.record.opposite(LegId::Inbound).filter(|_| commit.was_late_offer) {
-        dialer::ack(cx, callee, None);
+        success::ack(cx, callee, None);
     }
     cx.leg(LegId::Inbound).leg.forget(Served::Invite);
 }

@@ -62,8 +62,9 @@ use scope::metering::CallSource;
 use scope::{Agenda, CallLeg, Scope, Then, Trigger};
 pub(crate) use scope::{CallEvent, Ctx, NO_DIALOG, Outbox, Referred, Unreached};
 pub(crate) use script::orders::{over_quota, too_many_orders};
-pub(crate) use setup::dialer::{Redirected, is_redirection, is_superseded, rejection_of};
-use setup::{bridge, dialer};
+pub(crate) use setup::outcome::{is_superseded, rejection_of};
+pub(crate) use setup::retry::{Redirected, is_redirection};
+use setup::{bridge, dialer, next_target};
 pub(crate) use standalone::{DIALOG_INFO, Standalone, StandaloneInput};
 
 /// The maximum exponent of the backoff between retries of a proposal. Backing off avoids adding
@@ -576,7 +577,7 @@ fn dispatch(cx: &mut Scope<'_>, handlers: &mut Handlers, input: CallInput) {
         CallInput::InviteRestarted(request) => handlers.bridge.on_restart(cx, request),
         CallInput::Unsent(leg, kind, method) => {
             let as_next_target =
-                dialer::udp_fallback(cx.record, leg).filter(|_| kind == RequestKind::Invite);
+                next_target::udp_fallback(cx.record, leg).filter(|_| kind == RequestKind::Invite);
             let over_udp = cx.leg(leg).on_unsent(kind, &method);
             cx.out.without_tcp = over_udp.or(as_next_target);
             if over_udp.is_none() {

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use super::liveness::Liveness;
 use crate::controller::scope::{CallEvent, NO_DIALOG, Scope, Then};
-use crate::controller::setup::dialer::{self, is_superseded};
+use crate::controller::setup::outcome::{self, is_superseded};
 use crate::{DropReason, Event, Unconfirmed};
 
 const MAX_RELAYED_BYE_BYTES: usize = 4 << 10;
@@ -103,11 +103,11 @@ pub(crate) fn on_request(cx: &mut Scope<'_>, leg: LegId, request: ReceivedReques
         (Some(LegState::Joining), _) => {
             let fail =
                 Fail::new(record.attempt, HangupBy::Callee, EndReason::CalleeHangup.cause(487));
-            dialer::fail(cx, fail, Some(CallEvent::Request(leg, request)));
+            outcome::fail(cx, fail, Some(CallEvent::Request(leg, request)));
         }
         (_, Phase::Inviting) if is_caller && record.may_cancel(CancelCause::Caller) => {
             cx.agenda.q850 = q850_of(&request.message);
-            dialer::cancel(cx, CancelCause::Caller, Some(CallEvent::Request(leg, request)));
+            outcome::cancel(cx, CancelCause::Caller, Some(CallEvent::Request(leg, request)));
         }
         (Some(LegState::Connected), Phase::Answered | Phase::Confirmed) if is_bye => {
             let (by, reason) = match is_caller {

@@ -37,7 +37,7 @@ use holdline_sip::message::{Message, Method};
 use serde::{Deserialize, Serialize};
 
 use crate::controller::scope::{CallEvent, Scope, Then, relocation};
-use crate::controller::setup::{dialer, own_response};
+use crate::controller::setup::{outcome, own_response};
 use crate::media::has_ports;
 use crate::session_timer;
 
@@ -68,7 +68,7 @@ impl Join {
         };
         if of.sdp.remote.is_empty() || to.offers() >= limits::MAX_OFFERS {
             let cause = EndReason::OfferRejected.cause(488);
-            dialer::fail(cx, Fail::new(record.attempt, HangupBy::Switch, cause), None);
+            outcome::fail(cx, Fail::new(record.attempt, HangupBy::Switch, cause), None);
             return true;
         }
         if is_busy(cx, to.id) || self.retry_at.is_some() {

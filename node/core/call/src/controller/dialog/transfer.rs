@@ -36,7 +36,7 @@ use crate::controller::scope::{
     CallEvent, DialReason, NO_DIALOG, Referred, Scope, TOO_MANY, Then, relocation,
 };
 use crate::controller::setup::bridge::Bridge;
-use crate::controller::setup::dialer;
+use crate::controller::setup::{outcome, party};
 use crate::rejection::Rejection;
 use crate::transfer::replaces::{self, DialogLookup as _};
 use crate::transfer::{link, referral};
@@ -310,13 +310,13 @@ pub(crate) fn on_routed(
             return cx.out.dropped(DropReason::Waiting);
         }
         Ok(party) if record.spare_targets() > 0 => {
-            return dialer::dial(cx, party, DialReason::Refer { leg, request });
+            return party::dial(cx, party, DialReason::Refer { leg, request });
         }
         Ok(_) => {
             report(
                 cx,
                 TransferKind::Transfer,
-                TransferOutcome::Rejected(dialer::too_many_targets()),
+                TransferOutcome::Rejected(outcome::too_many_targets()),
             );
             FORBIDDEN
         }

@@ -27,7 +27,7 @@ use crate::controller::scope::relocation::{
 };
 use crate::controller::scope::{Scope, Then, is_bridging};
 use crate::controller::setup::bridge::Bridge;
-use crate::controller::setup::dialer;
+use crate::controller::setup::outcome;
 use crate::media::keys;
 
 /// How long a silent peer is tried, in multiples of T1. With the time to detect the loss, its call can
@@ -621,12 +621,12 @@ fn redial(cx: &mut Scope<'_>) {
     if let Some(attempt) = cut.first().copied().filter(|_| goes_on && record.pending().any(is_live))
     {
         let change = BranchFailed { attempt, best: None, retry: None, cancels: true };
-        return dialer::end_branch(cx, change, None);
+        return outcome::end_branch(cx, change, None);
     }
     let may_redial = goes_on && is_bridging(record) && record.may_redial();
     let targets = if may_redial { moved_targets(cx) } else { Vec::new() };
     if targets.is_empty() {
-        dialer::cancel(cx, CancelCause::AddressLost, None);
+        outcome::cancel(cx, CancelCause::AddressLost, None);
     } else {
         cx.propose(CallChange::Redial(targets), Then::StartRound { trigger: None });
     }

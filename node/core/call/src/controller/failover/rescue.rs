@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use crate::TransferOutcome;
 use crate::controller::dialog::transfer;
 use crate::controller::scope::{DialReason, Scope};
-use crate::controller::setup::dialer;
+use crate::controller::setup::party;
 
 /// A call may be what crashes the servers.
 const MAX_RESCUES: usize = 2;
@@ -85,7 +85,7 @@ pub(crate) fn abandoned_callee(record: &CallRecord) -> Option<(LegId, Millis)> {
 /// Proposes dialing the servers that the engine has found.
 pub(crate) fn on_routed(cx: &mut Scope<'_>, leg: LegId, party: Result<Dial, Cause>) {
     match party {
-        Ok(party) if is_possible(cx, leg) => dialer::dial(cx, party, DialReason::Rescue),
+        Ok(party) if is_possible(cx, leg) => party::dial(cx, party, DialReason::Rescue),
         Ok(_) => {}
         Err(cause) => transfer::report(cx, TransferKind::Rescue, TransferOutcome::Rejected(cause)),
     }

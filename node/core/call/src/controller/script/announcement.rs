@@ -9,7 +9,7 @@ use holdline_model::{Cause, EndReason};
 use super::answer::Answerer;
 use crate::Event;
 use crate::controller::scope::Scope;
-use crate::controller::setup::dialer;
+use crate::controller::setup::outcome;
 
 /// Proposes the next step of an announcement, or the rejection. Returns `false` if there is none.
 pub(crate) fn act(cx: &mut Scope<'_>, answerer: &mut Answerer) -> bool {
@@ -28,7 +28,7 @@ pub(crate) fn act(cx: &mut Scope<'_>, answerer: &mut Answerer) -> bool {
     if let Some(cause) = failure {
         cx.out.event(Event::ScriptFailed { call: record.call, reason: "audio_failed", cause });
     }
-    dialer::reject(cx);
+    outcome::reject(cx);
     true
 }
 

@@ -24,7 +24,7 @@ use crate::controller::dialog::liveness::Liveness;
 use crate::controller::dialog::{hangup, relay};
 use crate::controller::scope::{CallEvent, DialReason, Scope, Then};
 use crate::controller::setup::bridge::Bridge;
-use crate::controller::setup::dialer;
+use crate::controller::setup::{outcome, party};
 use crate::{DropReason, Event, Output};
 
 /// The time that a request gets beyond the deadlines of its endpoint and its fallback. After that,
@@ -210,9 +210,9 @@ impl Interpreter {
         if party.targets.is_empty() {
             skip(cx, &EndReason::LookupFailed.cause(503));
         } else if record.spare_targets() == 0 {
-            skip(cx, &dialer::too_many_targets());
+            skip(cx, &outcome::too_many_targets());
         } else {
-            dialer::dial(cx, party, DialReason::Script);
+            party::dial(cx, party, DialReason::Script);
         }
     }
 }
@@ -410,7 +410,7 @@ fn displace(cx: &mut Scope<'_>) -> bool {
     // An API call that is being dialed has no anchor yet.
     let is_dialing = record.is_dialing() && (record.answer.is_some() || !record.is_placed());
     if is_dialing {
-        dialer::cancel(cx, CancelCause::Redirected, None);
+        outcome::cancel(cx, CancelCause::Redirected, None);
     }
     is_dialing
 }
@@ -425,7 +425,7 @@ fn drop_screened(cx: &mut Scope<'_>, end: &ScriptEnd) {
         ScriptEnd::Failed(cause) => (cause.clone(), Disposition::Failed),
     };
     let fail = Fail::new(cx.record.attempt, HangupBy::Switch, cause);
-    dialer::fail(cx, Fail { disposition, ..fail }, None);
+    outcome::fail(cx, Fail { disposition, ..fail }, None);
 }
 
 /// Proposes the end of a call whose script has ended.
@@ -461,5 +461,5 @@ fn finish(cx: &mut Scope<'_>, liveness: &mut Liveness, script: &Script, end: &Sc
     if cause.status < 400 {
         cause.status = TEMPORARILY_UNAVAILABLE;
     }
-    dialer::fail(cx, Fail { disposition, ..Fail::new(record.attempt, by, shown(cause)) }, None);
+    outcome::fail(cx, Fail { disposition, ..Fail::new(record.attempt, by, shown(cause)) }, None);
 }

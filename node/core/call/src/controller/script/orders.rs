@@ -22,7 +22,7 @@ use serde::{Deserialize, Serialize};
 use crate::controller::dialog::{media, transfer};
 use crate::controller::scope::{CallLeg, DialReason, PendingOrder, Scope, Then, relocation};
 use crate::controller::setup::bridge::Bridge;
-use crate::controller::setup::dialer;
+use crate::controller::setup::party;
 use crate::{Event, TransferOutcome};
 
 /// The rate at which a call accepts orders: 2 per second with a burst of 30. Each costs a commit.
@@ -90,7 +90,7 @@ impl Orders {
             Some(mut party) => {
                 let charge = party.transfer.as_mut().and_then(|transfer| transfer.charge.as_mut());
                 charge.into_iter().for_each(|charge| charge.order = Some(id));
-                dialer::dial(cx, party, DialReason::Order(id));
+                party::dial(cx, party, DialReason::Order(id));
             }
             None => {
                 let change = CallChange::Ordered(Box::new(Ordered { id, order }));

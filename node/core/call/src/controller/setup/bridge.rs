@@ -18,7 +18,7 @@ use holdline_model::{
 use holdline_sip::message::{HeaderName, Message, Method, ParseError, ReceivedRequest};
 use serde::{Deserialize, Serialize};
 
-use super::dialer::is_superseded;
+use super::outcome::is_superseded;
 use super::own_response;
 use crate::controller::scope::{CallEvent, Scope, Then, caller_tag, is_bridging};
 use crate::{DropReason, session_timer};

@@ -9,7 +9,7 @@
 
 use holdline_model::{CallChange, CancelCause, Millis};
 
-use super::dialer;
+use super::outcome;
 use crate::controller::scope::{Scope, Then, is_bridging};
 
 /// Handles [`crate::Input::InviteCopied`].
@@ -21,6 +21,6 @@ pub(crate) fn on_copy(cx: &mut Scope<'_>, copy: u64, arrived: Millis, is_served:
     if is_served && !cx.agenda.caller_wait.is_retry(arrived, cx.env.resumed_at) {
         cx.propose(CallChange::Merged(copy), Then::Nothing);
     } else {
-        dialer::cancel(cx, CancelCause::Replaced, None);
+        outcome::cancel(cx, CancelCause::Replaced, None);
     }
 }

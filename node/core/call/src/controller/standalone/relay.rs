@@ -19,7 +19,7 @@ use holdline_sip::message::{HeaderName, Message, Method, ReceivedRequest};
 use super::{Standalone, ends_subscription};
 use crate::DropReason;
 use crate::controller::scope::is_from;
-use crate::controller::setup::dialer::rank;
+use crate::controller::setup::outcome::rank;
 use crate::controller::{Ctx, NO_DIALOG};
 
 /// The duration of a subscription whose notifier names none, in seconds (RFC 3842 section 3.4).
