@@ -2,8 +2,21 @@
 //! also hosts the registrar.
 //!
 //! A call is a list of legs (`holdline-leg`) and a controller that decides what an event on one leg
-//! means for the others. `engine` matches inputs to calls, `admission` routes new calls, and
-//! `controller` runs each call.
+//! means for the others.
+//!
+//! | module | subject |
+//! |---|---|
+//! | `engine` | matches inputs to calls |
+//! | `admission` | routes new calls and further parties |
+//! | `controller` | runs each call |
+//! | `input`, `output`, `event` | what the engine consumes and produces |
+//! | `environment` | what all calls of an engine share |
+//! | `media` | plans the relay's ports and SDP, announcements and recordings |
+//! | `identity` | caller ID, diversions and STIR/SHAKEN |
+//! | `transfer` | the target of a REFER, dialog references, and links between calls |
+//! | `session_timer` | who refreshes a session, and when it expires |
+//! | `rejection` | the response to a rejected request, and to its retransmissions |
+//! | `loopback` | the node's test destination |
 //!
 //! The crate is sans-IO: it has no clock, sockets or entropy source. [`CallEngine`] consumes
 //! [`Input`]s and produces [`Output`]s. It proposes each change to a call as a `holdline-model`

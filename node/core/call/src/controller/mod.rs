@@ -24,7 +24,6 @@
 
 mod dialog;
 mod failover;
-mod flags;
 pub(crate) mod gained;
 mod handlers;
 mod idle;
@@ -407,7 +406,6 @@ impl Call {
         self.record.trim_funds();
         self.record.assert_consistent();
         let (mut cx, handlers) = self.split(ctx);
-        flags::report(&mut cx, &command.change);
         handlers.committed(&mut cx, &command.change, proposal.then, &commit);
         CallFate::Keep
     }

@@ -2,8 +2,8 @@
 
 use holdline_model::{CallChange, CallTerms, EndReason, Pricing, RouteDecision};
 
-use super::scope::Scope;
 use crate::Event;
+use crate::controller::scope::Scope;
 
 /// Reports the flag that a committed change sets, if any.
 pub(super) fn report(cx: &mut Scope<'_>, change: &CallChange) {
