@@ -20,8 +20,9 @@ use super::numbers::{self, calling_user};
 use super::parties::Parties;
 use super::rewrite::Rewriter;
 use super::stir::{Presented, StirCall, StirEditor};
-use super::{CallNumbers, Caller, Destinations, Unroutable};
-use super::{account, application, emergency, rating, terms};
+use super::{
+    CallNumbers, Caller, Destinations, Unroutable, account, application, emergency, rating, terms,
+};
 use crate::controller::{Outbox, rejection_of};
 use crate::environment::Environment;
 use crate::identity::{caller_id, diversion};

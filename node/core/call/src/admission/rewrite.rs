@@ -16,8 +16,7 @@ use holdline_routing::{
 use holdline_sip::message::{Address, Header, ListItems, Message, Uri};
 
 use crate::USERS;
-use crate::identity::caller_id;
-use crate::identity::caller_id::{ASSERTING, is_allowed};
+use crate::identity::caller_id::{self, ASSERTING, is_allowed};
 use crate::identity::stir::number::in_identity as number_in;
 
 /// The headers to add to the INVITE to one target, and the names of those to remove.

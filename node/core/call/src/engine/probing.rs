@@ -1,4 +1,5 @@
-//! Sends the probes of [`crate::environment::peers`], and passes what they show to the calls and to trunk health.
+//! Sends the probes of [`crate::environment::peers`], and passes what they show to the calls and to
+//! trunk health.
 
 use holdline_model::{
     CallId, CallIdentifier, CallIdentifiers, CallRecord, Flow, LegId, Millis, Name, Target,

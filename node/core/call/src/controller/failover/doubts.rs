@@ -1,8 +1,9 @@
 //! Finds out whether a party that may have died is still there.
 //!
-//! A *doubt* begins when a relayed leg falls silent, or when [`crate::environment::peers`] suspects its peer. The party
-//! is then asked with an OPTIONS in its dialog. Any message or audio from it ends the doubt. It is dead if
-//! it has lost the dialog, or if it stays silent although it is known to respond to OPTIONS.
+//! A *doubt* begins when a relayed leg falls silent, or when [`crate::environment::peers`] suspects its
+//! peer. The party is then asked with an OPTIONS in its dialog. Any message or audio from it ends the
+//! doubt. It is dead if it has lost the dialog, or if it stays silent although it is known to respond to
+//! OPTIONS.
 //!
 //! A call that can be rescued does not wait for that verdict, because a rescue in error costs less than a
 //! hang-up in error. Doubts are not replicated: a successor's own probes and relay raise them again.

@@ -10,23 +10,15 @@ use holdline_model::{
 use holdline_sip::message::{Message, Method, ReceivedRequest};
 
 use super::{Handlers, flags};
-use crate::controller::dialog::join;
 use crate::controller::dialog::liveness::Liveness;
-use crate::controller::dialog::reinvite;
-use crate::controller::dialog::relay;
-use crate::controller::dialog::transfer;
-use crate::controller::dialog::{media, offers};
+use crate::controller::dialog::{join, media, offers, reinvite, relay, transfer};
 use crate::controller::failover::relocator;
 use crate::controller::recording::siprec;
-use crate::controller::scope::{CallEvent, CallLeg, Proposal, Scope, relocation};
-use crate::controller::scope::{DialReason, RecorderStep, Then, Trigger};
-use crate::controller::script::answer;
-use crate::controller::script::interpreter;
-use crate::controller::script::orders;
-use crate::controller::script::vacancy;
-use crate::controller::setup::bridge;
-use crate::controller::setup::fallback;
-use crate::controller::setup::{next_target, outcome, success};
+use crate::controller::scope::{
+    CallEvent, CallLeg, DialReason, Proposal, RecorderStep, Scope, Then, Trigger, relocation,
+};
+use crate::controller::script::{answer, interpreter, orders, vacancy};
+use crate::controller::setup::{bridge, fallback, next_target, outcome, success};
 use crate::{Event, RejectReason, TransferOutcome};
 
 /// The circumstances of a commit that the changed record no longer shows.

@@ -3,13 +3,10 @@
 use holdline_model::{CallChange, CallRecord, Millis, Step};
 
 use super::Handlers;
-use crate::controller::dialog::hangup;
-use crate::controller::dialog::media;
+use crate::controller::dialog::{hangup, media};
 use crate::controller::recording::siprec;
-use crate::controller::scope::Scope;
-use crate::controller::scope::Then;
-use crate::controller::script::announcement;
-use crate::controller::script::answer;
+use crate::controller::scope::{Scope, Then};
+use crate::controller::script::{announcement, answer};
 
 impl Handlers {
     /// Runs the timers that need no commit.

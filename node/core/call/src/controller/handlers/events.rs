@@ -6,23 +6,12 @@ use holdline_model::{CallChange, CancelCause, EndReason, HangupBy, LegId, Phase}
 use holdline_sip::message::{Message, Method, ReceivedRequest};
 
 use super::Handlers;
-use crate::controller::dialog::hangup;
-use crate::controller::dialog::join;
-use crate::controller::dialog::liveness;
-use crate::controller::dialog::media;
-use crate::controller::dialog::reinvite;
-use crate::controller::dialog::relay;
-use crate::controller::dialog::transfer;
+use crate::controller::dialog::{hangup, join, liveness, media, reinvite, relay, transfer};
 use crate::controller::failover::rescue;
 use crate::controller::recording::siprec;
-use crate::controller::scope::Then;
-use crate::controller::scope::{CallEvent, Scope, TOO_MANY, is_bridging, relocation};
-use crate::controller::script::answer;
-use crate::controller::script::interpreter;
-use crate::controller::script::{audio, vacancy};
-use crate::controller::setup::bridge;
-use crate::controller::setup::{copies, fallback};
-use crate::controller::setup::{outcome, success};
+use crate::controller::scope::{CallEvent, Scope, TOO_MANY, Then, is_bridging, relocation};
+use crate::controller::script::{answer, audio, interpreter, vacancy};
+use crate::controller::setup::{bridge, copies, fallback, outcome, success};
 use crate::{DropReason, Query};
 
 impl Handlers {

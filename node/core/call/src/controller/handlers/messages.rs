@@ -7,21 +7,14 @@ use holdline_model::{Flow, LegId, LegState, Step};
 use holdline_sip::message::{Message, Method, ReceivedRequest};
 
 use super::Handlers;
-use crate::controller::dialog::liveness;
-use crate::controller::dialog::media;
-use crate::controller::dialog::reinvite;
-use crate::controller::dialog::relay;
-use crate::controller::dialog::transfer;
+use crate::controller::dialog::{liveness, media, reinvite, relay, transfer};
 use crate::controller::failover::relocator;
 use crate::controller::recording::siprec;
-use crate::controller::scope::closing;
-use crate::controller::scope::{CallEvent, NO_DIALOG, OVERLAPPING, Scope, is_bridging, relocation};
-use crate::controller::script::answer;
-use crate::controller::script::interpreter;
-use crate::controller::script::{audio, vacancy};
-use crate::controller::setup::bridge;
-use crate::controller::setup::next_target;
-use crate::controller::setup::trunk_outcome;
+use crate::controller::scope::{
+    CallEvent, NO_DIALOG, OVERLAPPING, Scope, closing, is_bridging, relocation,
+};
+use crate::controller::script::{answer, audio, interpreter, vacancy};
+use crate::controller::setup::{bridge, next_target, trunk_outcome};
 use crate::{DropReason, Event, RejectReason, Unconfirmed};
 
 impl Handlers {

@@ -6,13 +6,10 @@ use holdline_model::{CallRecord, LegId, LegRecord, LegState, Millis, Phase, Side
 use holdline_sip::message::{Message, ParseError, ReceivedRequest};
 
 use super::Handlers;
-use crate::controller::dialog::join;
-use crate::controller::dialog::reinvite;
-use crate::controller::dialog::transfer;
+use crate::controller::dialog::{join, reinvite, transfer};
 use crate::controller::recording::siprec;
 use crate::controller::scope::Scope;
-use crate::controller::setup::bridge;
-use crate::controller::setup::success;
+use crate::controller::setup::{bridge, success};
 use crate::environment::Environment;
 
 impl Handlers {

@@ -17,7 +17,6 @@ use crate::event::rejected_record;
 use crate::{Event, RejectReason};
 
 pub(super) const REQUEST_TIMEOUT: u16 = 408;
-
 pub(super) const UNAVAILABLE: u16 = 503;
 
 /// Proposes the next round of targets.
