@@ -177,7 +177,7 @@ fn a_route_test_names_what_allows_a_caller_id() {
 pub(super) fn explained(mut world: World, call: &TestedCall) -> RouteExplanation {
     let now = world.now;
     let flow = Flow::udp(addr(OURS), addr(OFFICE));
-    world.take_over().explain(&call, now, flow, &TrunksView::default())
+    world.take_over().explain(call, now, flow, &TrunksView::default())
 }
 
 #[test]
