@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use holdline_model::{Name, SessionTimer};
 use holdline_sip::transaction::TimerConfig;
+use holdline_types::Backoff;
 
 /// The limits and timeouts of a call engine. Fixed bounds are in
 /// [`holdline_model::limits`].
@@ -133,6 +134,14 @@ pub enum InvalidOptions {
 }
 
 impl CallOptions {
+    /// Returns the pause before a proposal is repeated, after this many retries. Backing off avoids adding load to a
+    /// cluster that is already slow.
+    #[must_use]
+    pub fn retry_pause(&self, retries: u32) -> Duration {
+        let backoff = Backoff::new(self.propose_retry, self.propose_retry.saturating_mul(16));
+        backoff.delay(retries.saturating_add(1))
+    }
+
     /// Validates the options.
     ///
     /// # Errors

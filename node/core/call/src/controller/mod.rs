@@ -66,10 +66,6 @@ pub(crate) use setup::retry::{Redirected, is_redirection};
 use setup::{bridge, dialer, next_target};
 pub(crate) use standalone::{DIALOG_INFO, Standalone, StandaloneInput};
 
-/// The maximum exponent of the backoff between retries of a proposal. Backing off avoids adding
-/// load to a cluster that is already slow.
-const MAX_DOUBLINGS: u32 = 4;
-
 /// The number of retries after which their interval doubles, for an admission that waits for the
 /// owner of another copy of its INVITE. A takeover ends within the first few.
 const MERGE_RETRIES_PER_DOUBLING: u32 = 8;
@@ -354,10 +350,8 @@ impl Call {
             // is known.
             Err(Undecided) | Ok(Reply::Rejected(Rejection::MergePending { .. })) => {
                 let per_doubling = if outcome.is_err() { 1 } else { MERGE_RETRIES_PER_DOUBLING };
-                let doublings = (proposal.retries / per_doubling).min(MAX_DOUBLINGS);
-                let pause_ms =
-                    Millis::from(ctx.env.options.propose_retry).0.saturating_mul(1 << doublings);
-                proposal.retry_at.get_or_insert(ctx.now.plus_ms(pause_ms));
+                let pause = ctx.env.options.retry_pause(proposal.retries / per_doubling);
+                proposal.retry_at.get_or_insert(ctx.now + pause);
                 self.agenda.proposal = Some(proposal);
                 if outcome.is_err() {
                     ctx.out.event(Event::Undecided { call });

@@ -279,8 +279,7 @@ impl Standalone {
         };
         match outcome {
             Err(Undecided) => {
-                let factor = 1 << commits.retries.min(super::MAX_DOUBLINGS);
-                commits.at = Some(cx.now + cx.env.options.propose_retry.saturating_mul(factor));
+                commits.at = Some(cx.now + cx.env.options.retry_pause(commits.retries));
                 commits.is_dirty = true;
                 commits.retries = commits.retries.saturating_add(1);
                 CallFate::Keep
