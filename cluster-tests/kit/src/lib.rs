@@ -1,4 +1,4 @@
-//! The test kit that the engine's tests, the fuzzer, the crash-point sweep and the simulation share. It is
+//! The test kit that the engine's tests, the fuzzer and the crash-point sweep share. It is
 //! sans-IO: time and randomness are arguments. The SIP peers are in `cluster-tests/peer`.
 //!
 //! | module | contents |

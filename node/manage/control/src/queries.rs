@@ -1,4 +1,4 @@
-//! The queries that nodes send to each other. `query_handlers` serves them.
+//! The queries that nodes send to each other, besides those of `health`. `query_handlers` serves them.
 
 use std::collections::BTreeMap;
 use std::io;

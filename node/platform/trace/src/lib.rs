@@ -6,7 +6,7 @@
 //!                                        └─► HEP3
 //! ```
 //!
-//! This crate has no tasks, clocks or sockets. `node/switch` provides them.
+//! This crate has no tasks, clocks or sockets. `node/records/history` provides them.
 //!
 //! Invariant: bodies and credentials leave the [`Recorder`] only if [`TraceOptions`] enables them.
 

@@ -2,8 +2,8 @@
 //! which the call's owner can crash, be deposed or miss the outcome of a proposal. The peers and
 //! the CDR must end in the same state each time.
 //!
-//! The simulation runs on virtual time with three engines, a network, and the replicated state,
-//! peers and checkers of `holdline_kit`. A run is
+//! The simulation runs on virtual time with three engines, a network, the replicated state of
+//! `holdline_kit`, and the peers and checkers of `holdline_peer`. A run is
 //! fully determined by its [`point::Point`], and a failing run prints the command that replays it
 //! with a trace.
 //!
