@@ -109,6 +109,7 @@ impl Selector {
                 (None, Some(TrunkState::Unusable(cause))) => {
                     &format!("is unusable on this node: {cause}")
                 }
+                _ if !request.is_emergency && found.group.has_drained_member(trunk) => "is drained",
                 _ if is_unresolved => "has a host name that does not resolve",
                 (None, Some(TrunkState::Down { .. })) => "is down",
                 (None, Some(TrunkState::Recovering(_))) => "is recovering",

@@ -469,6 +469,15 @@ fn a_drained_member_gets_no_new_calls() {
 }
 
 #[test]
+fn a_route_test_says_that_a_member_is_drained() {
+    let routing = farm(|group, _| group.drained = vec![crate::Drained::Member("a".into())]);
+    let mut steps = crate::Steps::recording();
+    selector(&[]).explain(&routing, &crate::NoNames, &request("sip:1@h"), &mut steps);
+    let steps = steps.into_sentences().join("\n");
+    assert!(steps.contains("\"a\" is drained") && steps.contains("\"b\" is up"), "{steps}");
+}
+
+#[test]
 fn calls_with_the_same_header_meet_on_one_member() {
     let routing = farm(|group, _| {
         group.policy = Policy::Hash(HashOver::Header);
