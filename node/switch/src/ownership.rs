@@ -45,7 +45,7 @@ use tracing::{error, info, warn};
 use crate::gaps::{GapWatch, Sighting};
 use crate::owned_slots::{OwnedSlots, SlotChange};
 use crate::shard::ToShard;
-use crate::shard_of::shard_of;
+use crate::shard_of::{offer, shard_of};
 use crate::unacquired::Unacquired;
 
 /// The reconciler task.
@@ -652,9 +652,7 @@ async fn notify_calls(mut applied: Subscription, shards: Vec<mpsc::Sender<ToShar
             Action::Digit { call, digit } => (call, ToShard::Engine(Input::Digit { call, digit })),
             _ => continue,
         };
-        if let Some(shard) = shards.get(shard_of(call.slot, shards.len())) {
-            let _full = shard.try_send(message);
-        }
+        offer(&shards, call.slot, message);
     }
 }
 

@@ -12,7 +12,7 @@ use holdline_storage::StateReader;
 use tokio::sync::mpsc;
 
 use crate::shard::ToShard;
-use crate::shard_of::shard_of;
+use crate::shard_of::offer;
 
 pub(crate) async fn run(me: NodeId, state: StateReader, shards: Vec<mpsc::Sender<ToShard>>) {
     let mut requested = BTreeSet::new();
@@ -28,8 +28,7 @@ pub(crate) async fn run(me: NodeId, state: StateReader, shards: Vec<mpsc::Sender
             !requested.contains(call) && state.slot(call.slot).is_some_and(|slot| slot.owner == me)
         };
         for call in calls.into_iter().filter(is_due).take(CALLS_PER_ROUND).collect::<Vec<_>>() {
-            let shard = &shards[shard_of(call.slot, shards.len())];
-            if shard.try_send(ToShard::Engine(Input::HangUp { call })).is_ok() {
+            if offer(&shards, call.slot, ToShard::Engine(Input::HangUp { call })) {
                 requested.insert(call);
             }
         }

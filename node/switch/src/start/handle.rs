@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use holdline_model::{Millis, SlotId};
+use holdline_model::Millis;
 use holdline_routing::{Originate, RouteExplanation, TestedCall, TrunksView};
 use holdline_runtime::active_config::ActiveConfig;
 use holdline_runtime::switch_handle::{
@@ -20,7 +20,7 @@ use super::Switch;
 use crate::egress::Egress;
 use crate::gaps::SILENCE_MS;
 use crate::shard::ToShard;
-use crate::shard_of::shard_of;
+use crate::shard_of::offer;
 use crate::unanswered;
 
 impl SwitchHandle for Switch {
@@ -46,11 +46,11 @@ impl SwitchHandle for Switch {
     }
 
     fn request(&self, request: CallRequest, reply: CallReply) {
-        self.offer(request.slot(), ToShard::Request(request, reply));
+        offer(&self.shards, request.slot(), ToShard::Request(request, reply));
     }
 
     fn originate(&self, order: Originate, reply: CallReply) -> bool {
-        self.offer(order.slot, ToShard::Originate(Box::new(order), reply))
+        offer(&self.shards, order.slot, ToShard::Originate(Box::new(order), reply))
     }
 
     fn route(&self, call: &TestedCall, config: &ActiveConfig) -> RouteExplanation {
@@ -74,11 +74,6 @@ impl SwitchHandle for Switch {
 }
 
 impl Switch {
-    /// Queues a message for the shard of a slot. Returns false if its queue is full.
-    fn offer(&self, slot: SlotId, message: ToShard) -> bool {
-        self.shards[shard_of(slot, self.shards.len())].try_send(message).is_ok()
-    }
-
     /// Waits until peers have closed their connections and every request from one has a response.
     async fn connections_drained(&self) {
         let Egress { ports, unanswered, .. } = &self.egress;
